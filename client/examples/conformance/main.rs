@@ -1,0 +1,41 @@
+//! The driver of the conformance suite: translates JSON lines into calls of the client. The protocol
+//! is described in `tests/conformance/README.md`.
+
+mod driver;
+mod messages;
+
+use std::sync::Arc;
+
+use evermind_client::Client;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use self::driver::Driver;
+use self::messages::{Command, report};
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let (sender, mut lines) = mpsc::unbounded_channel();
+    std::thread::spawn(move || {
+        let mut lines = std::io::stdin().lines().map_while(Result::ok);
+        lines.try_for_each(|line| sender.send(line))
+    });
+    let Some(line) = lines.recv().await else {
+        return Ok(());
+    };
+    let connect: Command = serde_json::from_str(&line)?;
+    let driver = Arc::new(Driver::new(Client::new(
+        &connect.endpoints,
+        &connect.api_key,
+    )?));
+    report(&connect.id, "ok", json!({}));
+
+    // Each command holds a sender until it has finished.
+    let (running, mut all_finished) = mpsc::channel::<()>(1);
+    while let Some(line) = lines.recv().await {
+        driver.start(serde_json::from_str(&line)?, running.clone());
+    }
+    drop(running);
+    all_finished.recv().await;
+    Ok(())
+}

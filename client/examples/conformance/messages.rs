@@ -1,0 +1,107 @@
+//! The commands, results and reports of the driver protocol.
+
+use std::time::Duration;
+
+use evermind_client::{AcquireRequest, Error, Mode, Wait};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Command {
+    pub(crate) id: String,
+    pub(crate) op: String,
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) api_key: String,
+    pub(crate) licence_key: String,
+    pub(crate) key: Option<String>,
+    keys: Option<Vec<String>>,
+    lease: Option<u64>,
+    wait: Value,
+    pub(crate) uuid: Option<String>,
+    mode: Option<Mode>,
+    limit: Option<u32>,
+    max_hold: Option<u64>,
+    value: Option<String>,
+    pub(crate) by: u64,
+    pub(crate) ttl: Option<u64>,
+    pub(crate) prefix: String,
+    pub(crate) snapshot: bool,
+    pub(crate) after: Option<String>,
+    pub(crate) fail: bool,
+    pub(crate) of: String,
+    pub(crate) session: Option<String>,
+    pub(crate) inside: Option<String>,
+    pub(crate) until: Option<String>,
+}
+
+impl Command {
+    pub(crate) fn request(&self) -> AcquireRequest {
+        let wait = match &self.wait {
+            Value::Null => Wait::default(),
+            wait => Wait::lasting(wait.as_u64().map_or(Duration::MAX, Duration::from_millis)),
+        };
+        AcquireRequest {
+            key: self.key.clone(),
+            keys: self.keys.clone(),
+            lease_ms: self.lease,
+            uuid: self.uuid.clone(),
+            mode: self.mode.clone(),
+            limit: self.limit,
+            max_hold_ms: self.max_hold,
+            owner: self.value.clone(),
+            ..AcquireRequest::default().with_wait(wait)
+        }
+    }
+}
+
+/// The fields of an error result.
+pub(crate) struct Failure(pub(crate) Value);
+
+impl Failure {
+    pub(crate) fn of_class(class: &str) -> Self {
+        Self(json!({ "class": class, "message": class }))
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let code = match &error {
+            Error::Refused(problem) => Some(problem.code_text.as_str()),
+            _ => None,
+        };
+        let class = match (&error, code.unwrap_or_default()) {
+            (_, "lock_held" | "evicted") => "not_acquired",
+            (_, "not_owner") => "not_owner",
+            (_, "lock_not_found") => "not_found",
+            (Error::Lost(_), _) | (_, "grant_ended" | "force_released") => "lost",
+            (_, "unauthorized") => "auth",
+            (_, "quota_exceeded") => "quota",
+            (_, "licence_inactive") => "licence",
+            (_, "rate_limited" | "limit_reached") => "rate_limited",
+            (Error::Unreachable { .. } | Error::Unavailable { .. }, _)
+            | (_, "no_leader" | "not_ready" | "restoring" | "stopping") => "unavailable",
+            (Error::MaybeCreated { .. }, _) | (_, "outcome_unknown") => "unknown_outcome",
+            (Error::Reentrant { .. }, _)
+            | (
+                _,
+                "invalid_request"
+                | "body_too_large"
+                | "unsupported_media_type"
+                | "idempotency_mismatch",
+            ) => "invalid",
+            _ => "other",
+        };
+        Self(json!({ "class": class, "code": code, "message": error.to_string() }))
+    }
+}
+
+pub(crate) fn report(id: &str, kind: &str, mut fields: Value) {
+    fields["id"] = id.into();
+    fields["type"] = kind.into();
+    println!("{fields}");
+}
+
+pub(crate) fn ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1000.0
+}
