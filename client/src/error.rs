@@ -139,8 +139,8 @@ impl Error {
         }
     }
 
-    /// Returns `true` if the same call may succeed later: the cluster is unavailable, or a limit was
-    /// reached. A held lock does not count as temporary.
+    /// Returns `true` if the same call may succeed later: the cluster is unavailable, or a limit
+    /// was reached. A held lock does not count as temporary.
     pub fn is_temporary(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => {

@@ -52,8 +52,8 @@ impl Client {
 
 impl LeaderObserver {
     /// Returns the current state on the first call, and waits for a change on later calls. Each
-    /// leader has a higher fencing token than the previous leader. After a long disconnection, terms
-    /// that have ended meanwhile may be skipped. Cancel-safe.
+    /// leader has a higher fencing token than the previous leader. After a long disconnection,
+    /// terms that have ended meanwhile may be skipped. Cancel-safe.
     ///
     /// # Errors
     ///
