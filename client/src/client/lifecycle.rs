@@ -16,7 +16,7 @@ impl Client {
     ///
     /// | variable | value |
     /// | --- | --- |
-    /// | `EVERMIND_BASE_URL` | comma-separated endpoints; by default those of `evermind dev` |
+    /// | `EVERMIND_BASE_URL` | comma-separated endpoints; by default the nodes of `evermind dev` |
     /// | `EVERMIND_API_KEY`, or else `EVERMIND_API_KEY_FILE` | the API key, or a file with it |
     /// | `EVERMIND_CA_FILE` | CA certificates (PEM); by default the system's trust store |
     ///
@@ -51,7 +51,7 @@ impl Client {
     /// Closes this client and all its clones. Their calls fail with [`Error::Closed`]. Their guards
     /// and sessions signal a loss and are released, so stop using the protected resources first.
     ///
-    /// Waits about 2 s at most for these releases, and for those of dropped guards and cancelled
+    /// Waits about 2 s at most for all releases, including dropped guards and cancelled
     /// acquires.
     pub async fn close(&self) {
         self.closed.send_replace(true);
