@@ -93,6 +93,7 @@ fn main() -> Result<ExitCode> {
             });
         }
     });
+    drop(suite);
     let outcomes = outcomes.into_inner();
     let count = |verdict| outcomes.iter().filter(|o| o.verdict == verdict).count();
     let failed = count(Verdict::Failed);

@@ -39,17 +39,18 @@ impl Message {
         let status = reply.status;
         let problem = |code| json!({"code": code, "status": status, "message": "injected"});
         let body = (reply.code.as_ref()).map_or_else(|| reply.body.clone(), problem);
-        let kind = if body.is_string() {
-            "text/html"
-        } else {
+        let body = plain(&body);
+        let kind = if body.starts_with('{') {
             "application/json"
+        } else {
+            "text/html"
         };
         let mut headers = reply.headers.clone();
         headers.insert("content-type".to_owned(), kind.to_owned());
         Self {
             line: format!("HTTP/1.1 {status} Injected"),
             headers: headers.into_iter().collect(),
-            body: plain(&body).into_bytes(),
+            body: body.into_bytes(),
         }
     }
 
