@@ -2,6 +2,7 @@
 
 mod bench;
 mod claims;
+mod conformance;
 mod counts;
 mod dist;
 mod faults;

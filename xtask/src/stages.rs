@@ -1,5 +1,6 @@
 //! The stages of `cargo xtask test`. To add one, add it to [`STAGES`].
 
+mod clients;
 mod lint;
 mod report;
 mod sdk;
@@ -101,6 +102,7 @@ const STAGES: &[Stage] = &[
     Stage::new("doctests", Part::Test, Extent::Usual, &[], testing::doc),
     Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
     Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
+    Stage::new("conformance", Part::Clients, Extent::Usual, &[], clients::conformance),
     Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),

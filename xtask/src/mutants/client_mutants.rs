@@ -1,17 +1,20 @@
 //! Seeded bugs in the two clients, and one in a rule that the simulation hardly reaches: the
 //! patches in `client/mutants`, `sdk/typescript/mutants` and `lock/mutants`.
 //!
-//! The first line of a patch describes the bug, and the second line names the test that must fail.
+//! The first line of a patch describes the bug, and the second line names the test that must fail:
+//! for a client, a case of the conformance suite.
+//!
 //! Patches are applied to a copy of the working tree, so an interrupted run leaves nothing behind.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
 
+use crate::conformance::{Runner, rust_driver, typescript_driver};
 use crate::process;
 use crate::workspace::Workspace;
 
@@ -20,23 +23,17 @@ const CLIENTS: &[Client] = &[
     Client {
         name: "client",
         patches: "client/mutants",
-        test: |workspace, copy, tests| {
-            let which = ["-p", "evermind-client", "--lib"];
-            cargo_test(workspace, copy, &which, tests)
-        },
+        test: rust_cases,
     },
     Client {
         name: "lock",
         patches: "lock/mutants",
-        test: |workspace, copy, tests| {
-            let which = ["-p", "evermind-lock", "--test", "rules"];
-            cargo_test(workspace, copy, &which, tests)
-        },
+        test: lock_tests,
     },
     Client {
         name: "sdk",
         patches: "sdk/typescript/mutants",
-        test: vitest,
+        test: typescript_cases,
     },
 ];
 
@@ -45,7 +42,15 @@ struct Client {
     name: &'static str,
     patches: &'static str,
     /// Runs tests in the copy. Fails if they do not compile.
-    test: fn(&Workspace, &Path, &[&str]) -> Result<Vec<Outcome>>,
+    test: fn(&Testbed<'_>, &[&str]) -> Result<Vec<Outcome>>,
+}
+
+struct Testbed<'a> {
+    workspace: &'a Workspace,
+    /// The copy of the working tree.
+    copy: PathBuf,
+    /// Built from the working tree itself, so that the server has no seeded bug.
+    runner: Runner,
 }
 
 /// The outcome of one test.
@@ -59,7 +64,7 @@ pub(crate) struct Patch {
     /// `client/NAME`, `lock/NAME` or `sdk/NAME`.
     pub(crate) name: String,
     pub(crate) about: String,
-    /// The test that must fail. For TypeScript `FILE: NAME`.
+    /// The test that must fail.
     test: String,
     path: PathBuf,
 }
@@ -97,15 +102,18 @@ pub(crate) fn try_all(
     if patches.is_empty() {
         return Ok(Vec::new());
     }
-    let copy = copy(workspace)?;
+    let testbed = &Testbed {
+        workspace,
+        copy: copy(workspace)?,
+        runner: Runner::build(workspace)?,
+    };
     thread::scope(|scope| {
         let threads: Vec<_> = CLIENTS
             .iter()
             .map(|client| {
                 let is_own = |patch: &mut Patch| patch.name.split('/').next() == Some(client.name);
                 let own: Vec<Patch> = patches.extract_if(.., is_own).collect();
-                let copy = &copy;
-                scope.spawn(move || client.try_all(workspace, copy, own))
+                scope.spawn(move || client.try_all(testbed, own))
             })
             .collect();
         let mut all = Vec::new();
@@ -122,8 +130,7 @@ pub(crate) fn try_all(
 impl Client {
     fn try_all(
         &self,
-        workspace: &Workspace,
-        copy: &Path,
+        testbed: &Testbed<'_>,
         patches: Vec<Patch>,
     ) -> Result<Vec<(Patch, Vec<String>)>> {
         if patches.is_empty() {
@@ -131,12 +138,11 @@ impl Client {
         }
         // 1. A failure counts only if the test passes without the bug.
         let tests: Vec<&str> = patches.iter().map(|patch| patch.test.as_str()).collect();
-        let outcomes = (self.test)(workspace, copy, &tests)?;
+        let outcomes = (self.test)(testbed, &tests)?;
         for test in tests {
-            let name = test.rsplit(": ").next().unwrap_or(test);
             let mut own = outcomes
                 .iter()
-                .filter(|outcome| outcome.test.contains(name))
+                .filter(|outcome| outcome.test.contains(test))
                 .peekable();
             ensure!(own.peek().is_some(), "the test {test:?} does not exist");
             ensure!(
@@ -147,10 +153,10 @@ impl Client {
         // 2. Apply and test one bug at a time.
         let mut all = Vec::new();
         for patch in patches {
-            apply(copy, &patch, &[])?;
-            let outcomes = (self.test)(workspace, copy, &[&patch.test])
+            apply(&testbed.copy, &patch, &[])?;
+            let outcomes = (self.test)(testbed, &[&patch.test])
                 .with_context(|| format!("with {}", patch.path.display()))?;
-            apply(copy, &patch, &["--reverse"])?;
+            apply(&testbed.copy, &patch, &["--reverse"])?;
             let failed = outcomes.into_iter().filter(|outcome| !outcome.passed);
             let failed: Vec<String> = failed.map(|outcome| outcome.test).collect();
             let result = if failed.is_empty() {
@@ -190,6 +196,10 @@ fn copy(workspace: &Workspace) -> Result<PathBuf> {
         "{modules} does not exist\nhint: npm ci --prefix sdk/typescript"
     );
     std::os::unix::fs::symlink(workspace.root().join(modules), copy.join(modules))?;
+    // Those modules link to the SDK of the working tree. The driver must find the copy first.
+    let scope = copy.join("sdk/typescript/conformance/node_modules/@evermind-sh");
+    fs::create_dir_all(&scope)?;
+    std::os::unix::fs::symlink(copy.join("sdk/typescript/packages/sdk"), scope.join("sdk"))?;
     Ok(copy)
 }
 
@@ -206,22 +216,24 @@ fn apply(copy: &Path, patch: &Patch, options: &[&str]) -> Result<()> {
         .context("a seeded bug no longer applies: regenerate its patch")
 }
 
-/// Runs the tests of a crate whose names contain one of these.
-fn cargo_test(
-    workspace: &Workspace,
-    copy: &Path,
-    which: &[&str],
-    tests: &[&str],
-) -> Result<Vec<Outcome>> {
-    let mut cargo = workspace.cargo(&["test", "--locked"]);
-    // A directory of its own: the shared one would keep the client with the seeded bug.
-    let target = workspace.target_dir()?.join("client-mutants-target");
+/// A directory of its own: the shared one would keep the code with the seeded bug.
+fn target_dir(workspace: &Workspace) -> Result<PathBuf> {
+    Ok(workspace.target_dir()?.join("client-mutants-target"))
+}
+
+fn cargo(testbed: &Testbed<'_>, args: &[&str]) -> Result<Command> {
+    let mut cargo = testbed.workspace.cargo(args);
     cargo
-        .args(which)
-        .arg("--")
-        .args(tests)
-        .current_dir(copy)
-        .env("CARGO_TARGET_DIR", target);
+        .arg("--locked")
+        .current_dir(&testbed.copy)
+        .env("CARGO_TARGET_DIR", target_dir(testbed.workspace)?);
+    Ok(cargo)
+}
+
+/// Runs the tests of the lock rules whose names contain one of these.
+fn lock_tests(testbed: &Testbed<'_>, tests: &[&str]) -> Result<Vec<Outcome>> {
+    let mut cargo = cargo(testbed, &["test", "-p", "evermind-lock", "--test", "rules"])?;
+    cargo.arg("--").args(tests);
     let output = cargo.output().context("starting cargo test")?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     let outcomes = stdout.lines().filter_map(|line| {
@@ -238,46 +250,33 @@ fn cargo_test(
     Ok(outcomes)
 }
 
-/// Runs these tests of the TypeScript client, given as `FILE: NAME`.
-fn vitest(_: &Workspace, copy: &Path, tests: &[&str]) -> Result<Vec<Outcome>> {
-    let tests = tests.iter().map(|test| test.split_once(": "));
-    let tests: Option<Vec<(&str, &str)>> = tests.collect();
-    let (files, names): (Vec<_>, Vec<_>) =
-        tests.context("expected `FILE: NAME`")?.into_iter().unzip();
-    let directory = copy.join("sdk/typescript");
-    let mut vitest = Command::new("node_modules/.bin/vitest");
-    vitest
-        .args([
-            "run",
-            "--config",
-            "vitest.mutants.config.ts",
-            "--reporter",
-            "json",
-        ])
-        .args(["--testNamePattern", &names.join("|")])
-        .args(files)
-        .current_dir(directory);
-    let output = vitest.output().context("starting vitest")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let report = text.find('{').map_or("", |start| &text[start..]);
-    let report: Value = serde_json::from_str(report).with_context(|| {
-        format!(
-            "no test ran:\n{text}{}",
-            String::from_utf8_lossy(&output.stderr)
-        )
-    })?;
-    let files = report["testResults"].as_array().into_iter().flatten();
-    let tests = files.flat_map(|file| file["assertionResults"].as_array().into_iter().flatten());
-    let outcomes = tests.filter_map(|test| {
-        let status = test["status"]
-            .as_str()
-            .filter(|status| ["passed", "failed"].contains(status))?;
-        Some(Outcome {
-            test: test["title"].as_str()?.to_owned(),
-            passed: status == "passed",
+fn rust_cases(testbed: &Testbed<'_>, cases: &[&str]) -> Result<Vec<Outcome>> {
+    let build = ["build", "-p", "evermind-client", "--example", "conformance"];
+    process::output(cargo(testbed, &build)?)?;
+    run_cases(
+        testbed,
+        &rust_driver(&target_dir(testbed.workspace)?),
+        cases,
+    )
+}
+
+fn typescript_cases(testbed: &Testbed<'_>, cases: &[&str]) -> Result<Vec<Outcome>> {
+    run_cases(testbed, &typescript_driver(&testbed.copy)?, cases)
+}
+
+/// Runs these cases of the conformance suite.
+fn run_cases(testbed: &Testbed<'_>, driver: &[OsString], cases: &[&str]) -> Result<Vec<Outcome>> {
+    let outcomes = testbed.runner.run(driver, cases)?.into_iter();
+    let outcomes = outcomes.map(|outcome| {
+        let (case, detail) = (outcome.case, outcome.detail);
+        ensure!(outcome.verdict != "skipped", "{case}: {detail}");
+        if let Some(reason) = detail.lines().next() {
+            eprintln!("{case} failed: {reason}");
+        }
+        Ok(Outcome {
+            test: case,
+            passed: outcome.verdict == "passed",
         })
     });
-    let outcomes: Vec<_> = outcomes.collect();
-    ensure!(!outcomes.is_empty(), "no test ran:\n{text}");
-    Ok(outcomes)
+    outcomes.collect()
 }

@@ -1,0 +1,73 @@
+//! Runs the conformance suite of the clients (`tests/conformance`).
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::process;
+use crate::workspace::Workspace;
+
+/// The built runner, with the server that it starts.
+pub(crate) struct Runner {
+    binaries: PathBuf,
+}
+
+/// The outcome of one case.
+pub(crate) struct Outcome {
+    pub(crate) case: String,
+    /// `passed`, `failed` or `skipped`.
+    pub(crate) verdict: String,
+    /// The reason for a failure or a skip.
+    pub(crate) detail: String,
+}
+
+impl Runner {
+    /// Builds the runner, the server and the driver of the Rust client.
+    pub(crate) fn build(workspace: &Workspace) -> Result<Self> {
+        let mut cargo = workspace.cargo(&["build", "--locked", "--workspace"]);
+        cargo.args(["--bin", "evermind", "--bin", "evermind-conformance"]);
+        cargo.args(["--example", "conformance"]);
+        process::run(cargo)?;
+        let binaries = workspace.target_dir()?.join("debug");
+        Ok(Self { binaries })
+    }
+
+    /// Runs the named cases, or all if `cases` is empty. A failed case is not an error.
+    pub(crate) fn run(&self, driver: &[OsString], cases: &[&str]) -> Result<Vec<Outcome>> {
+        let mut runner = Command::new(self.binaries.join("evermind-conformance"));
+        runner.arg("--json").args(cases).arg("--").args(driver);
+        let output = runner.output().context("starting evermind-conformance")?;
+        let outcomes: Vec<Value> = serde_json::from_slice(&output.stdout).with_context(|| {
+            format!("no case ran:\n{}", String::from_utf8_lossy(&output.stderr))
+        })?;
+        let outcomes = outcomes.iter().map(|outcome| {
+            let text = |field: &str| outcome[field].as_str().unwrap_or_default().to_owned();
+            Outcome {
+                case: text("case"),
+                verdict: text("verdict"),
+                detail: text("detail"),
+            }
+        });
+        Ok(outcomes.collect())
+    }
+}
+
+/// Returns the command of the Rust driver that was built in the directory `target`.
+pub(crate) fn rust_driver(target: &Path) -> Vec<OsString> {
+    vec![target.join("debug/examples/conformance").into()]
+}
+
+/// Builds the SDK of the working tree at `root`, and returns the command of its driver.
+pub(crate) fn typescript_driver(root: &Path) -> Result<Vec<OsString>> {
+    let directory = root.join("sdk/typescript");
+    let mut build = Command::new(directory.join("node_modules/.bin/tsdown"));
+    // The type declarations take most of the time. Those of an earlier build stay.
+    build.args(["--no-dts", "--no-clean"]);
+    build.current_dir(directory.join("packages/sdk"));
+    process::output(build)?;
+    let driver = directory.join("conformance/driver.mjs");
+    Ok(vec!["node".into(), driver.into()])
+}
