@@ -64,7 +64,7 @@ pub(crate) fn rust_driver(target: &Path) -> Vec<OsString> {
 pub(crate) fn typescript_driver(root: &Path) -> Result<Vec<OsString>> {
     let directory = root.join("sdk/typescript");
     let mut build = Command::new(directory.join("node_modules/.bin/tsdown"));
-    // The type declarations take most of the time. Those of an earlier build stay.
+    // Generating type declarations takes most of the time. Existing declarations are kept.
     build.args(["--no-dts", "--no-clean"]);
     build.current_dir(directory.join("packages/sdk"));
     process::output(build)?;

@@ -194,7 +194,7 @@ impl Run {
 
     /// Sends a request. A read is repeated until its response is the expected one.
     fn http(&mut self, http: Http) -> Result<()> {
-        let (request, within) = match (http.http.split_once(' '), &http.body) {
+        let (request, within) = match (http.line.split_once(' '), &http.body) {
             (Some(("GET", target)), None) => (Request::get(target), None),
             (Some(("DELETE", target)), None) => (Request::new("DELETE", target), Some(0.0)),
             (Some(("POST", target)), Some(body)) => (Request::json(target, body), Some(0.0)),

@@ -57,7 +57,8 @@ pub(crate) struct Find {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Http {
     /// `METHOD TARGET`.
-    pub(crate) http: String,
+    #[serde(rename = "http")]
+    pub(crate) line: String,
     pub(crate) body: Option<Value>,
     pub(crate) status: Option<u16>,
     pub(crate) has: Option<Value>,

@@ -21,7 +21,7 @@ pub(crate) struct Rule {
     pub(crate) then: Option<Action>,
     /// A response of the proxy. Without an action, the node does not get the request.
     pub(crate) reply: Option<Reply>,
-    /// Fields that replace those of the node's JSON response.
+    /// Fields to set in the node's JSON response.
     pub(crate) patch: Map<String, Value>,
     /// Closes the connection after this time without a response, in ms.
     pub(crate) cut_after: Option<u64>,
