@@ -7,6 +7,7 @@ export interface Asked {
   readonly host: string;
   readonly path: string;
   readonly fields: Record<string, unknown>;
+  readonly headers: Record<string, string>;
 }
 
 /** A JSON body, whose `status` is the HTTP status, or `hang` for no response. */
@@ -23,15 +24,15 @@ export function faked(answer: (asked: Asked) => Faked | Promise<Faked>, options?
   const evermind = new Evermind({
     apiKey: 'evk_test',
     onTrouble: (trouble) => troubles.push(trouble),
-    fetch: (url, { body, signal }) =>
+    fetch: (url, { body, headers, signal }) =>
       new Promise((resolve, reject) => {
         signal.addEventListener('abort', () => {
           reject(new Error('stopped'));
         });
         const { host, pathname: path, searchParams } = new URL(url);
         const fields = (body ? JSON.parse(body) : Object.fromEntries(searchParams)) as Asked['fields'];
-        seen.push({ host, path, fields });
-        Promise.resolve(answer({ host, path, fields })).then((json) => {
+        seen.push({ host, path, fields, headers });
+        Promise.resolve(answer({ host, path, fields, headers })).then((json) => {
           if (json !== 'hang') resolve(Response.json(json, { status: Number(json['status'] ?? 200) }));
         }, reject);
       }),

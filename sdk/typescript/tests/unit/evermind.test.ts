@@ -37,6 +37,16 @@ test('a call without a routine acquires nothing', async () => {
   expect(seen).toEqual([]);
 });
 
+test('a lock has no time remaining once its release has begun', async () => {
+  const { evermind } = faked(healthy);
+  for (const lock of [await evermind.lock('a'), await (await evermind.session()).lock('b')]) {
+    const released = lock.release();
+    expect(lock.remaining()).toBe(0);
+    expect(await after(100, released)).toBe(true);
+    expect(lock.remaining()).toBe(0);
+  }
+});
+
 test('onTrouble reports retries and losses, and its errors are ignored', async () => {
   const types = new Set<string>();
   const { evermind } = faked((asked) => (asked.path === '/lock/acquire' ? healthy(asked) : 'hang'), {

@@ -62,6 +62,25 @@ describe('a lock of a session', () => {
     await vi.advanceTimersByTimeAsync(20_000);
     expect(confirmed).toMatchObject([{ fields: { key: 'k', uuid: sent('/lock/acquire')[0]?.['uuid'] } }]);
   });
+
+  // Otherwise a delayed acquire could be granted after the release, and last as long as the session.
+  test('is released under the client id of its aborted acquire', async () => {
+    const { evermind, seen } = faked((asked) => (asked.path.startsWith('/lock/') ? 'hang' : healthy(asked)));
+    const session = await evermind.session();
+    const stop = new AbortController();
+    const keys = Array.from({ length: 24 }, (_, at) => `k${at}`);
+    const calls = Promise.allSettled(
+      keys.map((key) => session.lock(key, { wait: 5_000, signal: stop.signal })),
+    );
+    await vi.advanceTimersByTimeAsync(100);
+    stop.abort();
+    await after(3_000, calls);
+    for (const key of keys) {
+      const requests = seen.filter(({ fields }) => fields['key'] === key);
+      expect(requests.at(-1)?.path).toBe('/lock/release');
+      expect(new Set(requests.map(({ headers }) => headers['Evermind-Client'])).size).toBe(1);
+    }
+  });
 });
 
 test('closing a session takes at most 2 s, and does not reject', async () => {

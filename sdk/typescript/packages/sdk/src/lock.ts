@@ -3,6 +3,7 @@ import { type Moment, deadline, left, monotonic } from './clock.js';
 import type { AcquireResponse, ExtendResponse, ReleaseTerms, Reliance } from './contract.js';
 import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
 import { type Reply, hasNumbers, notUnderstood, unanswered } from './http/exchange.js';
+import type { Affinity } from './http/operations.js';
 import { follow, later } from './timers.js';
 import type { Transport } from './http/transport.js';
 
@@ -125,11 +126,14 @@ export class Lock implements HeldLock {
     return this.#routine.signal;
   }
 
-  /** Returns the time in ms for which the lock is guaranteed to be held. Safe to destructure. */
+  /**
+   * Returns the time in ms for which the lock is guaranteed to be held; 0 or less once it is lost or
+   * released. Safe to destructure.
+   */
   readonly remaining = (): number => {
     const ms = left(this.#deadline);
-    // If the cluster reported that the grant has ended, the deadline does not matter.
-    return this.#lost ? Math.min(0, ms) : ms;
+    // If the grant has ended, the deadline does not matter.
+    return this.#lost || this.#released ? Math.min(0, ms) : ms;
   };
 
   /**
@@ -306,6 +310,7 @@ export async function releaseQuietly(
   uuid: string,
   doubted = false,
   after?: number,
+  affinity?: Affinity,
 ): Promise<EvermindError | undefined> {
   try {
     const reply = await transport.call({
@@ -315,6 +320,7 @@ export async function releaseQuietly(
       body: { key, uuid, after: after && after > 0 ? Math.min(Math.ceil(after), AFTER_MAX) : undefined },
       hedge: RELEASE_HEDGE,
       timeout: RELEASE_MAX,
+      affinity,
     });
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.

@@ -2,6 +2,7 @@ import { invalid, sendable } from '../checked.js';
 import type { AcquireOptions, CallOptions } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
+import type { Affinity } from '../http/operations.js';
 import { releaseQuietly } from '../lock.js';
 import { later } from '../timers.js';
 import type { Core } from './core.js';
@@ -64,10 +65,16 @@ export async function acquire(
   const window = wait ?? (Math.min((retryAttempts ?? RETRY_ATTEMPTS) * step, WINDOW_MAX) || 0);
   const windowMax = wait == null ? undefined : body.keys ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX;
   const session = body.session == null ? undefined : core.sessions.get(body.session);
+  // With the acquire's client id, the release settles the acquire. A delayed copy of the acquire can
+  // then not be granted after the release.
+  const affinity: Affinity = {};
   let unsure = true;
   core.busy += 1;
   try {
-    const reply = await core.call({ method: 'POST', path: '/lock/acquire', body, window, windowMax }, signal);
+    const reply = await core.call(
+      { method: 'POST', path: '/lock/acquire', body, window, windowMax, affinity },
+      signal,
+    );
     if (!reply.error && !isGrant(reply)) throw notUnderstood();
     unsure = isUnsure(reply.error);
     return named(reply, body);
@@ -78,7 +85,7 @@ export async function acquire(
       const key = body.key ?? body.keys?.[0] ?? '';
       // The end of another client's session is not known here.
       const lasts = body.session == null ? undefined : (session?.signal ?? core.closing);
-      void abandon(core, key, body.uuid ?? '', lasts);
+      void abandon(core, key, body.uuid ?? '', lasts, undefined, affinity);
     }
   }
 }
@@ -93,13 +100,14 @@ export async function abandon(
   uuid: string,
   session: AbortSignal | undefined,
   after?: number,
+  affinity?: Affinity,
 ): Promise<void> {
   core.busy += 1;
-  const error = await releaseQuietly(core.transport, key, uuid, false, after);
+  const error = await releaseQuietly(core.transport, key, uuid, false, after, affinity);
   core.busy -= 1;
   if (!session || !isUnsure(error)) return;
   later(RELEASE_AGAIN, () => {
-    if (!session.aborted) void abandon(core, key, uuid, session, after);
+    if (!session.aborted) void abandon(core, key, uuid, session, after, affinity);
   });
 }
 

@@ -1,4 +1,5 @@
 import type { EvermindError } from '../errors.js';
+import type { Affinity } from './operations.js';
 
 /** An API request with its timeouts and retry options. */
 export interface Call {
@@ -21,6 +22,8 @@ export interface Call {
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */
   readonly once?: boolean;
+  /** Shared with an earlier call, which this call then settles if it was given up. */
+  readonly affinity?: Affinity | undefined;
   readonly signal?: AbortSignal | null | undefined;
   /** Called with the error of a failed attempt while the call continues. */
   readonly onTrouble?: (error: EvermindError) => void;

@@ -20,6 +20,11 @@ export class Counter {
   heard: Moment = moment();
 }
 
+/** Makes consecutive calls use the same client id, unless other calls have filled it in between. */
+export interface Affinity {
+  counter?: Counter | undefined;
+}
+
 /** A write with a sequence number, so that it takes effect at most once despite retries. */
 export class Operation {
   readonly #counters: Set<Counter>;
@@ -27,32 +32,37 @@ export class Operation {
   /** The unfinished sequence numbers, oldest first. Requests are sent with the last. */
   #sequences!: number[];
   readonly #count: number;
+  readonly #affinity: Affinity;
 
   /**
    * Takes `count` sequence numbers from one of `counters`, and adds a counter if none is available.
    * A wait that is renewed needs two: see {@link Operation.renew}.
    */
-  constructor(counters: Set<Counter>, count: number) {
+  constructor(counters: Set<Counter>, count: number, affinity: Affinity = {}) {
     this.#counters = counters;
     this.#count = count;
+    this.#affinity = affinity;
     this.#begin();
   }
 
   #begin(): void {
-    let free: Counter | undefined;
+    this.#counter = this.#affinity.counter = this.#choose();
+    this.#sequences = [];
+    this.renew();
+  }
+
+  #choose(): Counter {
+    const last = this.#affinity.counter;
+    if (last && last.inFlight.size + this.#count <= IN_FLIGHT_MAX) return last;
     for (const counter of this.#counters) {
       const { inFlight, heard } = counter;
       // The monotonic clock stops while the machine sleeps, so the wall clock counts too.
       if (inFlight.size === 0 && left(heard) < -SILENCE_MAX) this.#counters.delete(counter);
-      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) {
-        free = counter;
-        break;
-      }
+      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) return counter;
     }
-    if (!free) this.#counters.add((free = new Counter()));
-    this.#counter = free;
-    this.#sequences = [];
-    this.renew();
+    const counter = new Counter();
+    this.#counters.add(counter);
+    return counter;
   }
 
   /**
@@ -96,6 +106,7 @@ export class Operation {
   restart(): void {
     this.#counter.known = true;
     this.#counters.delete(this.#counter);
+    this.#affinity.counter = undefined;
     this.end();
     this.#begin();
   }

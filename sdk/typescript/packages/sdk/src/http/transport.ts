@@ -112,7 +112,7 @@ export class Transport {
 
   readonly #run = async (call: Call, scope: Scope): Promise<Reply> => {
     const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path)
-      ? new Operation(this.#counters, call.windowMax ? 2 : 1)
+      ? new Operation(this.#counters, call.windowMax ? 2 : 1, call.affinity)
       : undefined;
     try {
       return await failover(this.#route, call, operation, scope);
