@@ -14,7 +14,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{Components, InfoBuilder, LicenseBuilder, OpenApi, RefOr};
 
-use crate::request::parameters::Identity;
+use crate::request::parameters::{Identity, KeyQuery};
 use crate::routes::operations;
 
 const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Every node \
@@ -78,8 +78,7 @@ fn document() -> OpenApi {
             (HttpMethod::Patch, item.patch),
         ] {
             let Some(operation) = operation else { continue };
-            let twin = for_operator(&path, &operation);
-            for (path, mut operation) in [(path.clone(), operation)].into_iter().chain(twin) {
+            for (path, mut operation) in forms(&path, operation) {
                 conventions::complete(&path, &mut operation, &mut shared);
                 paths.add_path_operation(path, vec![method.clone()], operation);
             }
@@ -90,14 +89,39 @@ fn document() -> OpenApi {
     document
 }
 
-/// Returns the `/admin/locks` variant of a `/v1/locks` operation, if it has the tag `lock-admin`.
-fn for_operator(path: &str, operation: &Operation) -> Option<(String, Operation)> {
-    if operation.tags.as_deref()? != ["lock-admin"] {
-        return None;
+/// Returns an operation and its other forms, with their paths. An operation with the tag
+/// `lock-admin` has four: with the key in the path or the query, under `/v1` or `/admin`.
+fn forms(path: &str, operation: Operation) -> Vec<(String, Operation)> {
+    if operation.tags.as_deref().unwrap_or_default() != ["lock-admin"] {
+        return vec![(path.to_owned(), operation)];
     }
-    let mut twin = operation.clone();
-    twin.operation_id.as_mut()?.push_str("AsOperator");
+    let in_query = with_key_in_query(path, operation.clone());
+    let forms = [(path.to_owned(), operation), in_query].map(|(path, operation)| {
+        let twin = for_operator(&path, operation.clone());
+        [(path, operation), twin]
+    });
+    forms.into_iter().flatten().collect()
+}
+
+/// Moves the first parameter of an operation, the lock key, from the path to the query.
+fn with_key_in_query(path: &str, mut operation: Operation) -> (String, Operation) {
+    (operation.operation_id.get_or_insert_default()).push_str("ByQuery");
+    operation.description.get_or_insert_default().push_str(
+        "\n\nThis form has the key in the query, so it works for every key, also behind a proxy \
+        that rewrites paths.",
+    );
+    let key = KeyQuery::into_params(|| None).remove(0);
+    operation.parameters.get_or_insert_default()[0] = RefOr::T(key);
+    let path = path.replace("/locks/{key}/waiters", "/waiters");
+    (path.replace("/{key}", ""), operation)
+}
+
+/// Converts an operation under `/v1` to its form under `/admin`.
+fn for_operator(path: &str, mut operation: Operation) -> (String, Operation) {
+    (operation.operation_id.get_or_insert_default()).push_str("AsOperator");
     let identity = Identity::into_params(|| None).remove(0);
-    twin.parameters.as_mut()?.insert(0, RefOr::T(identity));
-    Some((path.replace("/v1/locks", "/admin/locks/{identity}"), twin))
+    (operation.parameters.get_or_insert_default()).insert(0, RefOr::T(identity));
+    let path = path.replace("/v1/locks", "/admin/locks/{identity}");
+    let path = path.replace("/v1/waiters", "/admin/waiters/{identity}");
+    (path, operation)
 }

@@ -74,10 +74,12 @@ documented_routes! {
     "/lock/acquire" => post(locks::acquire);
     "/lock/extend" => post(locks::extend);
     "/lock/release" => post(locks::release);
-    "/v1/locks" => get(read::locks);
+    "/v1/locks" => get(read::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}" => get(read::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}/waiters" => get(lock_admin::waiters);
     "/v1/locks/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/v1/waiters" => get(lock_admin::waiters);
+    "/v1/waiters/{ticket}" => delete(lock_admin::evict);
     "/v1/sessions" => get(session_admin::list), post(sessions::open);
     "/v1/sessions/keepalive" => post(sessions::keep_alive);
     "/v1/sessions/close" => post(sessions::close);
@@ -94,11 +96,14 @@ documented_routes! {
         get(licences::show), patch(licences::update), delete(licences::revoke);
     "/admin/licences/{id}/keys/{key}" => delete(licences::delete_key);
     "/admin/licences/{id}/usage" => get(licences::usage);
-    "/admin/locks/{identity}" => get(lock_admin::locks);
+    "/admin/locks/{identity}" =>
+        get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/admin/locks/{identity}/{key}" =>
         get(lock_admin::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/admin/locks/{identity}/{key}/waiters" => get(lock_admin::waiters);
     "/admin/locks/{identity}/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/admin/waiters/{identity}" => get(lock_admin::waiters);
+    "/admin/waiters/{identity}/{ticket}" => delete(lock_admin::evict);
     "/admin/sessions" => get(session_admin::list_all);
     "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);

@@ -274,9 +274,14 @@ impl<'de> Deserializer<'de> for Value<'de> {
         value.map_err(|_| must_be("valid JSON"))
     }
 
+    /// Skips the value without decoding it, so that no error quotes the name of an unknown field.
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
     forward_to_deserialize_any! {
         i8 i16 i32 i64 u8 u16 f32 f64 char str string bytes byte_buf unit unit_struct tuple
-        tuple_struct map struct enum identifier ignored_any
+        tuple_struct map struct enum identifier
     }
 }
 

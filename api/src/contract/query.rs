@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::{IdentityId, Key, NameError, Reason};
 use evermind_raft::api::Consistency;
-use serde::de::Error as _;
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
 use super::decode::percent_decode;
@@ -73,10 +73,19 @@ impl TryFrom<LocksParameters> for LocksQuery {
     }
 }
 
-/// The query of `GET /v1/locks/{key}/waiters`.
+/// The lock key in the query of a lock administration route. Other parameters are ignored.
+#[derive(Debug, Deserialize)]
+pub(crate) struct KeyQuery {
+    pub(crate) key: Option<Key>,
+}
+
+/// The query of `GET /v1/waiters` and `GET /v1/locks/{key}/waiters`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WaitersQuery {
+    /// Allows the parameter `key`, which [`KeyQuery`] reads.
+    #[serde(rename = "key")]
+    _key: Option<IgnoredAny>,
     /// The ticket (queue sequence number) of the last waiter on the previous page. Tickets start at
     /// 1.
     #[serde(default, rename = "cursor")]
@@ -102,10 +111,13 @@ pub(crate) struct SessionsQuery {
     pub(crate) consistency: Consistency,
 }
 
-/// The query of `DELETE /v1/locks/{key}`.
+/// The query of `DELETE /v1/locks` and `DELETE /v1/locks/{key}`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ForceQuery {
+    /// Allows the parameter `key`, which [`KeyQuery`] reads.
+    #[serde(rename = "key")]
+    _key: Option<IgnoredAny>,
     pub(crate) fencing_token: u64,
     reason: Option<String>,
 }

@@ -14,7 +14,9 @@ use super::document;
 use crate::contract::decode;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
-use crate::contract::query::{AuditQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery};
+use crate::contract::query::{
+    AuditQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery, WaitersQuery,
+};
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();
@@ -95,6 +97,8 @@ fn queries_have_the_parameters_that_are_read() {
     for (path, read) in [
         ("/v1/locks", parameters::<LocksQuery>()),
         ("/v1/locks/{key}", parameters::<LockQuery>()),
+        ("/v1/waiters", parameters::<WaitersQuery>()),
+        ("/admin/locks/{identity}", parameters::<LocksQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),
         ("/admin/sessions", parameters::<SessionsQuery>()),
         ("/admin/locks/{identity}/{key}", parameters::<LockQuery>()),

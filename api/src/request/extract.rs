@@ -18,7 +18,7 @@ use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session, parse_session_name};
 use crate::contract::problem::Problem;
-use crate::contract::query::key_in_path;
+use crate::contract::query::{KeyQuery, key_in_path};
 
 pub(crate) fn connection(head: &Parts) -> &ClientConnection {
     let connection = head.extensions.get();
@@ -126,6 +126,22 @@ fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
     key_in_path(segment.unwrap_or_default())
 }
 
+/// Returns the lock key of a lock administration route: the path segment with index `segment` if
+/// the route has a key there, or else the query parameter `key`. Exactly one must be given.
+fn target_key(head: &Parts, segment: usize) -> Result<Key, Problem> {
+    let part = |index| head.uri.path().split('/').nth(index);
+    let is_in_path = part(2) == Some("locks") && part(segment).is_some();
+    let KeyQuery { key } = decode::query(head.uri.query())?;
+    match (is_in_path, key) {
+        (true, None) => key_at(head, segment),
+        (false, Some(key)) => Ok(key),
+        (true, Some(_)) => Err(Problem::invalid(
+            "key must be in the path or in the query, not in both",
+        )),
+        (false, None) => Err(Problem::invalid("key is required")),
+    }
+}
+
 /// The caller of a lock or session administration route, or of an event stream.
 pub(crate) enum Principal {
     /// A client with an API key, which can access only the locks of its own identity.
@@ -134,8 +150,8 @@ pub(crate) enum Principal {
     Operator(Arc<str>),
 }
 
-/// The caller and the lock of `/v1/locks/{key}…` (API key) or `/admin/locks/{identity}/{key}…`
-/// (admin token).
+/// The caller and the lock of a lock administration route, under `/v1` (API key) or `/admin` (admin
+/// token). The lock key is in the path or in the query.
 pub(crate) struct TargetLock(pub(crate) Principal, pub(crate) Resource);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
@@ -149,14 +165,14 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
             let Reader(admitted) = Reader::from_request_parts(head, state).await?;
             let resource = Resource {
                 identity: admitted.caller.identity.clone(),
-                key: key_at(head, 3)?,
+                key: target_key(head, 3)?,
             };
             return Ok(Self(Principal::Key(Box::new(admitted)), resource));
         }
         let Operator(name) = Operator::from_request_parts(head, state).await?;
         let resource = Resource {
             identity: identity_at(head, 3)?,
-            key: key_at(head, 4)?,
+            key: target_key(head, 4)?,
         };
         Ok(Self(Principal::Operator(name), resource))
     }

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::limits::PERMITS_MAX;
-use evermind_lock::names::Owner;
+use evermind_lock::names::{Owner, Resource};
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{ForceReleased, LimitRequest, SemaphoreLimit};
+use evermind_raft::api::Consistency;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
@@ -73,20 +74,28 @@ pub(crate) async fn lock<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(LockQuery { consistency }): Query<LockQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let read = |table: &LockTable| held_lock(table, &resource);
-    let view = respond::read_table(&state, consistency, read).await??;
+    one(&state, &resource, consistency).await
+}
+
+async fn one<B: Backend>(
+    state: &AppState<B>,
+    resource: &Resource,
+    consistency: Consistency,
+) -> Result<Response<Body>, Problem> {
+    let read = |table: &LockTable| held_lock(table, resource);
+    let view = respond::read_table(state, consistency, read).await??;
     Ok(json(&lock_info(&view, "")))
 }
 
-/// List the held locks of any identity
+/// List the held locks of any identity, or read one lock
 ///
 /// Returns the same response as `/v1/locks`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/locks/{identity}", operation_id = "listLocksAsOperator",
-    params(param::Identity, param::Prefix, param::Page, param::Consistency),
-    responses((status = 200, description = "A page of locks",
-        body = ref("#/components/schemas/LocksPage"))),
-    extensions(("x-errors" = json!("InvalidRequest"))),
+    params(param::Identity, param::KeyFilter, param::Prefix, param::Page, param::Consistency),
+    responses((status = 200, description = "A page of locks, or one lock if `key` is set",
+        body = ref("#/components/schemas/LocksPageOrLock"))),
+    extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
 ))]
 pub(crate) async fn locks<B: Backend>(
     _: Operator,
@@ -94,16 +103,16 @@ pub(crate) async fn locks<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<LocksQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let LocksQuery::Page {
-        prefix,
-        after,
-        limit,
-        consistency,
-    } = query
-    else {
-        return Err(Problem::invalid(
-            "to read one lock, append its key to the path",
-        ));
+    let (prefix, after, limit, consistency) = match query {
+        LocksQuery::One(key, consistency) => {
+            return one(&state, &Resource { identity, key }, consistency).await;
+        }
+        LocksQuery::Page {
+            prefix,
+            after,
+            limit,
+            consistency,
+        } => (prefix, after, limit, consistency),
     };
     let reservation = state.pages.reserve_for(None)?;
     let size = PageSize::listing(limit);
@@ -140,6 +149,7 @@ pub(crate) async fn waiters<B: Backend>(
         after,
         limit,
         consistency,
+        ..
     } = query;
     let read = |table: &LockTable| {
         let checked = who.key().map_or(Ok(()), |key| table.check_key(key));

@@ -12,8 +12,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
-use tracing::Dispatch;
 use tracing::subscriber::DefaultGuard;
+use tracing::{Dispatch, Level};
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::TESTS;
@@ -37,6 +37,10 @@ impl io::Write for Log {
 
 impl Log {
     fn start() -> (Self, DefaultGuard) {
+        Self::at(Level::INFO)
+    }
+
+    fn at(level: Level) -> (Self, DefaultGuard) {
         // With a single subscriber, tracing caches for each call site whether the first thread that
         // reaches it has one. Under `cargo test` that may be the thread of another test.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
@@ -46,6 +50,7 @@ impl Log {
         let lines = tracing_subscriber::fmt()
             .json()
             .flatten_event(true)
+            .with_max_level(level)
             .with_writer(move || writer.clone())
             .finish();
         (log, tracing::subscriber::set_default(lines))
@@ -215,6 +220,28 @@ async fn the_outcome_is_recorded_after_the_client_disconnected() {
     let outcome = || server.fake.audited().remove(0).outcome;
     until(|| outcome().is_some()).await;
     assert_eq!(outcome().unwrap().as_str(), "done");
+}
+
+#[tokio::test]
+async fn the_access_log_omits_a_key_in_the_query() {
+    let (log, _guard) = Log::at(Level::DEBUG);
+    let server = Server::start(Answer::Grant).await;
+    for (method, route) in [
+        ("DELETE", "/v1/locks"),
+        ("GET", "/v1/waiters"),
+        ("DELETE", "/v1/waiters/{ticket}"),
+        ("PATCH", "/admin/locks/{identity}"),
+        ("GET", "/admin/waiters/{identity}"),
+        ("DELETE", "/admin/waiters/{identity}/{ticket}"),
+    ] {
+        let path = route.replace("{identity}", "acme").replace("{ticket}", "8");
+        let path = format!("{path}?key=payroll");
+        server.admin(method, &path, None).await;
+        until(|| !log.lines("route", route).is_empty()).await;
+    }
+    for line in log.lines("message", "request answered") {
+        assert!(!line.to_string().contains("payroll"), "{line}");
+    }
 }
 
 #[tokio::test]

@@ -212,7 +212,7 @@ async fn unknown_paths_and_methods_are_problems() {
         ("OPTIONS", "/lock/release", Some("POST")),
         ("TRACE", "/lock/acquire", Some("POST")),
         ("BREW", "/lock/acquire", Some("POST")),
-        ("POST", "/v1/locks", Some("GET,HEAD")),
+        ("POST", "/v1/locks", Some("GET,HEAD,PATCH,DELETE")),
         ("DELETE", "/v1/locks/k/waiters", Some("GET,HEAD")),
         ("POST", "/livez", Some("GET,HEAD")),
     ] {

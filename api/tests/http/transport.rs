@@ -5,6 +5,7 @@ mod bad_headers;
 mod connection_limit;
 mod cors;
 mod disconnects;
+mod key_in_query;
 mod raw_http;
 mod regions;
 mod shutdown;

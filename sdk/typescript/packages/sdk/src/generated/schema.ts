@@ -112,10 +112,30 @@ export interface paths {
         get: operations["listLocks"];
         put?: never;
         post?: never;
-        delete?: never;
+        /**
+         * Force the release of a lock
+         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
+         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
+         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
+         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
+         *     with the `force` permission, or the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        delete: operations["forceReleaseLockByQuery"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * Change the limit of a semaphore
+         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
+         *     permits, nothing is granted until enough permits are released, and waiters that need more
+         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
+         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
+         *     Requires an API key with the `force` permission, or the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        patch: operations["setLimitByQuery"];
         trace?: never;
     };
     "/v1/locks/{key}": {
@@ -190,6 +210,46 @@ export interface paths {
         patch: operations["setLimitAsOperator"];
         trace?: never;
     };
+    "/admin/locks/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the held locks of any identity, or read one lock
+         * @description Returns the same response as `/v1/locks`, but requires the admin token.
+         */
+        get: operations["listLocksAsOperator"];
+        put?: never;
+        post?: never;
+        /**
+         * Force the release of a lock
+         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
+         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
+         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
+         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
+         *     with the `force` permission, or the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        delete: operations["forceReleaseLockByQueryAsOperator"];
+        options?: never;
+        head?: never;
+        /**
+         * Change the limit of a semaphore
+         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
+         *     permits, nothing is granted until enough permits are released, and waiters that need more
+         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
+         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
+         *     Requires an API key with the `force` permission, or the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        patch: operations["setLimitByQueryAsOperator"];
+        trace?: never;
+    };
     "/v1/locks/{key}/waiters": {
         parameters: {
             query?: never;
@@ -222,6 +282,50 @@ export interface paths {
          * @description Returns the waiters in queue order, without their uuids.
          */
         get: operations["listWaitersAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/waiters": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the waiters of a lock
+         * @description Returns the waiters in queue order, without their uuids.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        get: operations["listWaitersByQuery"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/waiters/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the waiters of a lock
+         * @description Returns the waiters in queue order, without their uuids.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        get: operations["listWaitersByQueryAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -267,6 +371,52 @@ export interface paths {
          *     the admin token.
          */
         delete: operations["evictWaiterAsOperator"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/waiters/{ticket}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Remove a waiter from the queue
+         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
+         *     the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        delete: operations["evictWaiterByQuery"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/waiters/{identity}/{ticket}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Remove a waiter from the queue
+         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
+         *     the admin token.
+         *
+         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
+         */
+        delete: operations["evictWaiterByQueryAsOperator"];
         options?: never;
         head?: never;
         patch?: never;
@@ -614,26 +764,6 @@ export interface paths {
          * @description The count is exact: no acquire attempt is lost or counted twice.
          */
         get: operations["getLicenceUsage"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/locks/{identity}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the held locks of any identity
-         * @description Returns the same response as `/v1/locks`, but requires the admin token.
-         */
-        get: operations["listLocksAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -3724,6 +3854,91 @@ export interface operations {
             503: components["responses"]["NoLeaderOrStopping"];
         };
     };
+    forceReleaseLockByQuery: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The fencing token of the grant to release. */
+                fencingToken: number;
+                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
+                reason?: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lock is released */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ForceReleaseResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["LockNotFoundLogged"];
+            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    setLimitByQuery: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LimitRequest"];
+            };
+        };
+        responses: {
+            /** @description The limit is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
     getLock: {
         parameters: {
             query?: {
@@ -3974,6 +4189,140 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
+    listLocksAsOperator: {
+        parameters: {
+            query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of locks, or one lock if `key` is set */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LocksPageOrLock"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["LockNotFoundOrNotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    forceReleaseLockByQueryAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The fencing token of the grant to release. */
+                fencingToken: number;
+                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
+                reason?: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lock is released */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ForceReleaseResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["LockNotFoundOrNotFoundLogged"];
+            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    setLimitByQueryAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LimitRequest"];
+            };
+        };
+        responses: {
+            /** @description The limit is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
     listWaiters: {
         parameters: {
             query?: {
@@ -4056,6 +4405,87 @@ export interface operations {
             503: components["responses"]["NoLeaderOrStopping"];
         };
     };
+    listWaitersByQuery: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of waiters */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WaitersPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
+    listWaitersByQueryAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of waiters */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WaitersPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrStopping"];
+        };
+    };
     evictWaiter: {
         parameters: {
             query?: never;
@@ -4105,6 +4535,83 @@ export interface operations {
                 identity: string;
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
+                /** @description The waiter's ticket (queue sequence number). */
+                ticket: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The waiter is removed */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["WaiterNotFoundOrNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    evictWaiterByQuery: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The waiter's ticket (queue sequence number). */
+                ticket: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The waiter is removed */
+            204: {
+                headers: {
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
+            404: components["responses"]["WaiterNotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    evictWaiterByQueryAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
                 /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
             };
@@ -4902,48 +5409,6 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LicenceNotFoundOrNotFound"];
-            429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
-        };
-    };
-    listLocksAsOperator: {
-        parameters: {
-            query?: {
-                /** @description Only include locks whose key starts with this prefix. */
-                prefix?: string;
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The maximum number of entries to return. */
-                limit?: number;
-                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of locks */
-            200: {
-                headers: {
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LocksPage"];
-                };
-            };
-            400: components["responses"]["InvalidRequest"];
-            401: components["responses"]["Unauthorized"];
-            404: components["responses"]["NotFound"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
