@@ -3,11 +3,13 @@
 import { call, get } from './api.js';
 import { Live, Table, Trouble, duration, follow, html } from './parts.js';
 
-/** Returns the API path of the visitor's locks. An operator selects the identity. */
-const base = (visitor, identity) =>
-  visitor.operator ? `/admin/locks/${encodeURIComponent(identity)}` : '/v1/locks';
+/** Returns the API path of the visitor's `locks` or `waiters`. An operator selects the identity. */
+const base = (visitor, identity, collection = 'locks') =>
+  visitor.operator ? `/admin/${collection}/${encodeURIComponent(identity)}` : `/v1/${collection}`;
 
-const at = (visitor, identity, key) => `${base(visitor, identity)}/${encodeURIComponent(key)}`;
+/** Returns the URL for one lock. Its key is in the query, because proxies rewrite paths. */
+const at = ({ visitor, identity, name }, collection, rest = '') =>
+  `${base(visitor, identity, collection)}${rest}?key=${encodeURIComponent(name)}`;
 
 function share({ mode, permits, limit, holderCount }) {
   if (limit) return `${permits} of ${limit} permits`;
@@ -21,13 +23,8 @@ class Lock extends Live {
   every = 1000;
 
   async read() {
-    const { visitor, identity, name } = this.props;
-    if (name === '.' || name === '..') {
-      throw new Error('A browser cannot request a lock with this name: use `evermind lock break`.');
-    }
-    const path = at(visitor, identity, name);
-    const waiting = get(`${path}/waiters?limit=100`);
-    const lock = await get(path).catch((error) => {
+    const waiting = get(`${at(this.props, 'waiters')}&limit=100`);
+    const lock = await get(at(this.props, 'locks')).catch((error) => {
       if (error.code !== 'lock_not_found') throw error;
     });
     return { lock, waiters: (await waiting).waiters };
@@ -35,12 +32,11 @@ class Lock extends Live {
 
   release = (event) => {
     event.preventDefault();
-    const { visitor, identity, name } = this.props;
     const form = new FormData(event.target);
     const query = new URLSearchParams({ fencingToken: this.state.token, reason: form.get('reason') });
     event.target.reset();
     this.setState({ token: undefined });
-    void this.act(() => call('DELETE', `${at(visitor, identity, name)}?${query}`));
+    void this.act(() => call('DELETE', `${at(this.props, 'locks')}&${query}`));
   };
 
   /**
@@ -53,8 +49,7 @@ class Lock extends Live {
   };
 
   waiter = ({ ticket, owner, waited, connected, mode, permits }) => {
-    const { visitor, identity, name } = this.props;
-    const evict = () => call('DELETE', `${at(visitor, identity, name)}/waiters/${ticket}`);
+    const evict = () => call('DELETE', at(this.props, 'waiters', `/${ticket}`));
     return html`
       <tr key=${ticket}>
         <th scope="row">${owner ?? `ticket ${ticket}`}</th>

@@ -59,12 +59,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
-        Error::Refused(problem)
-            if problem.code == Code::NotFound
-                && problem.keys.iter().any(|key| key.contains('/')) =>
-        {
-            (OTHER, PATH_DECODED)
-        }
         Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
@@ -98,8 +92,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
-
-const PATH_DECODED: &str = "a proxy may have decoded the slash in the lock's name: set --url to a node's own address, or make the proxy pass paths unchanged (nginx: `proxy_pass` without a trailing slash)";
 
 const WRITER_WAITS: &str =
     "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";

@@ -20,15 +20,13 @@ pub struct LockOf<'a> {
 }
 
 impl LockOf<'_> {
-    fn path(&self) -> String {
-        let mut key = encode(self.key).to_string();
-        if matches!(self.key, "." | "..") {
-            // Proxies would resolve these as relative path segments.
-            key = key.replace('.', "%2E");
-        }
-        match self.identity {
-            Some(identity) => format!("/admin/locks/{}/{key}", encode(identity)),
-            None => format!("/v1/locks/{key}"),
+    /// Returns the path and query for this lock in `collection`, which is `locks` or `waiters`.
+    /// `rest` is appended to the path. The key is in the query, because proxies rewrite paths.
+    fn target(&self, collection: &str, rest: &str) -> String {
+        let key = encode(self.key);
+        match self.identity.map(encode) {
+            Some(identity) => format!("/admin/{collection}/{identity}{rest}?key={key}"),
+            None => format!("/v1/{collection}{rest}?key={key}"),
         }
     }
 }
@@ -40,11 +38,7 @@ impl Client {
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free.
     pub async fn lock_of(&self, lock: LockOf<'_>) -> Result<Response<LockInfo>, Error> {
-        if lock.identity.is_none() {
-            // This route has the key in its query, which no proxy rewrites.
-            return self.show(lock.key, false).await;
-        }
-        let read = self.read(lock.path()).await;
+        let read = self.read(lock.target("locks", "")).await;
         read.map_err(|error| error.about(&[lock.key]))
     }
 
@@ -56,11 +50,10 @@ impl Client {
         cursor: Option<&str>,
         limit: Option<u32>,
     ) -> Result<Response<WaitersPage>, Error> {
-        let cursor = cursor.map(|cursor| format!("cursor={}", encode(cursor)));
-        let limit = limit.map(|limit| format!("limit={limit}"));
-        let query: Vec<_> = cursor.into_iter().chain(limit).collect();
-        let mark = if query.is_empty() { "" } else { "?" };
-        let path = format!("{}/waiters{mark}{}", lock.path(), query.join("&"));
+        let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor)));
+        let limit = limit.map(|limit| format!("&limit={limit}"));
+        let mut path = lock.target("waiters", "");
+        path.extend(cursor.into_iter().chain(limit));
         self.read(path)
             .await
             .map_err(|error| error.about(&[lock.key]))
@@ -84,8 +77,8 @@ impl Client {
         fencing_token: u64,
         reason: &str,
     ) -> Result<Response<ForceReleased>, Error> {
-        let (path, reason) = (lock.path(), encode(reason));
-        let path = format!("{path}?fencingToken={fencing_token}&reason={reason}");
+        let (path, reason) = (lock.target("locks", ""), encode(reason));
+        let path = format!("{path}&fencingToken={fencing_token}&reason={reason}");
         parse(self.send(Call::new(Method::DELETE, path), None).await?)
             .map_err(|error| error.about(&[lock.key]))
     }
@@ -111,7 +104,7 @@ impl Client {
             limit,
             soft_fail: false,
         };
-        let call = Call::new(Method::PATCH, semaphore.path()).json(&request);
+        let call = Call::new(Method::PATCH, semaphore.target("locks", "")).json(&request);
         parse(self.send(call, None).await?).map_err(|error| error.about(&[semaphore.key]))
     }
 
@@ -123,7 +116,7 @@ impl Client {
     /// [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the waiter has left the queue,
     /// including when an earlier attempt of this call evicted it.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
-        let path = format!("{}/waiters/{ticket}", lock.path());
+        let path = lock.target("waiters", &format!("/{ticket}"));
         self.execute(Call::new(Method::DELETE, path))
             .await
             .map_err(|error| error.about(&[lock.key]))

@@ -46,7 +46,7 @@ fn a_waiting_command_names_the_holder_and_its_position() {
         let body = match path {
             "/v1/locks?key=k" => json!({ "key": "k", "fencingToken": 4, "expiresIn": 9_000,
                 "waiting": 2, "fifo": false, "owner": "ann" }),
-            "/v1/locks/k/waiters" => {
+            "/v1/waiters?key=k" => {
                 json!({ "waiters": [waiter("bob"), waiter("cy")], "cursor": null })
             }
             "/readyz" => json!({}),
@@ -87,17 +87,20 @@ fn a_watcher_reports_an_outage() {
 }
 
 #[test]
-fn a_decoded_slash_is_explained() {
-    let node = Node::new(|_, _| Some((404, json!({ "code": "not_found", "message": "no route" }))));
-    let mut command = evermind();
-    command.args([
-        "lock",
-        "waiters",
-        "a/b",
-        "--api-key",
-        "evk",
-        "--url",
-        &node.url,
-    ]);
-    run(command, SOON).failed(1, "a proxy may have decoded the slash");
+fn a_key_is_sent_in_the_query_where_no_proxy_decodes_it() {
+    let node = Node::new(|path, _| {
+        let key = path.split_once("?key=").map_or("none", |(_, key)| key);
+        Some((403, json!({ "code": "forbidden", "message": key })))
+    });
+    for line in [
+        "waiters a/b",
+        "break a/b --token 1 --reason hung",
+        "evict a/b --ticket 1",
+        "limit a/b 8",
+    ] {
+        let mut command = evermind();
+        command.arg("lock").args(line.split(' '));
+        command.args(["--api-key", "evk", "--url", &node.url]);
+        run(command, SOON).failed(77, "a%2Fb");
+    }
 }
