@@ -401,10 +401,12 @@ impl Client {
 
     /// Sends a call, with retries and failover, until a node answers it or the client is closed.
     async fn send(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
+        // On the heap, or the future of every caller would take about 20 KB.
+        let exchange = Box::pin(self.exchange(call, queued));
         tokio::select! {
             biased;
             () = self.until_closed(), if !self.is_cleanup => Err(Error::Closed),
-            reply = self.exchange(call, queued) => reply,
+            reply = exchange => reply,
         }
     }
 

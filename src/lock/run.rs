@@ -49,6 +49,7 @@ const CREDENTIALS: &[&str] = &[
 /// when the lease expires. A process owned by another user, for example under `sudo`, cannot be
 /// terminated. It is listed, and its writes are safe only if the resource checks fencing tokens.
 #[derive(Debug, clap::Args)]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the names of the locks in \
     EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", help::LOCK_TABLE))]
@@ -149,7 +150,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         unset: if args.pass_api_key { &[] } else { CREDENTIALS },
         length: lease,
     };
-    job.run(&client, begin).await
+    job.run(&client, Box::pin(begin)).await
 }
 
 async fn acquire(
