@@ -110,7 +110,7 @@ impl Connection {
         match secret::read_or_variable("--api-key", API_KEY, flags, variables)? {
             Some(key) if !key.is_empty() => Ok(key),
             _ => Err(Failure::usage("no API key given")
-                .hint("set --api-key-file or EVERMIND_API_KEY; `evermind keys create` creates a key, and `evermind dev` prints one at startup")),
+                .hint("set --api-key-file or EVERMIND_API_KEY; `evermind keys create` creates a key, and `evermind dev` prints one at startup. `lock run` passes the key to its command only with --pass-api-key")),
         }
     }
 
