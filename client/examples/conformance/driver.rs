@@ -56,7 +56,7 @@ impl Driver {
             let result = tokio::select! {
                 result = driver.execute(&command) => result,
                 _ = cancelled => Err(Failure::of_class("cancelled")),
-                loss = lost => Err(Error::from(loss).into()),
+                reason = lost => Err(Error::from(reason).into()),
             };
             match result {
                 Ok(Value::Null) => {}

@@ -38,15 +38,15 @@ impl Job<'_> {
     ) -> Result<ExitCode, Failure> {
         let mut signals = Signals::new()
             .map_err(|error| Failure::new(format!("cannot listen for signals: {error}")))?;
-        let begun = tokio::select! {
+        let started = tokio::select! {
             outcome = begin => Ok(outcome),
             signal = fatal_signal(&mut signals) => Err(signal),
         };
-        if !matches!(begun, Ok(Ok(_))) {
+        if !matches!(started, Ok(Ok(_))) {
             // Waits for the release of an acquire that may have been granted.
             client.close().await;
         }
-        let (held, set) = match begun {
+        let (held, set) = match started {
             Ok(outcome) => outcome.map_err(to_failure)?,
             Err(signal) => return Ok(signals::die_of(signal)),
         };

@@ -128,7 +128,7 @@ async fn both_forms_check_credentials_prefixes_and_permissions() {
 
 #[tokio::test]
 async fn both_forms_have_the_same_rate_limits() {
-    let forced = Limits {
+    let of_changes = Limits {
         address_requests_per_second: NonZeroU32::MIN,
         ..Limits::default()
     };
@@ -136,7 +136,7 @@ async fn both_forms_have_the_same_rate_limits() {
         licence_requests_per_second: Some(NonZeroU32::MIN),
         ..Limits::default()
     };
-    for (limits, skipped, subject) in [(forced, 2, "forced changes"), (any, 0, "excluding")] {
+    for (limits, skipped, subject) in [(of_changes, 2, "forced changes"), (any, 0, "excluding")] {
         let server = Server::with(Answer::Apply, limits).await;
         server.fake.apply(Action::RaiseLevel(LEVEL_MAX));
         let forcer = server.acme_key(None).await;

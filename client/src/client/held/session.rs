@@ -61,7 +61,7 @@ impl Client {
                 // A lost session is not closed early: its holder may need time to stop.
                 let upkeep = async {
                     renewal::keep(lease.clone(), ttl, keep_alive).await;
-                    std::future::pending().await
+                    std::future::pending::<()>().await;
                 };
                 tokio::select! {
                     biased;

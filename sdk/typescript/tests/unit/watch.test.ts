@@ -46,7 +46,7 @@ describe('a watcher', () => {
     expect(sent('/v1/locks')[1]).toMatchObject({ cursor: 'more' });
   });
 
-  test('outlasts an outage behind its cursor, and reports the retries', async () => {
+  test('resumes after its cursor after an outage, and reports the retries', async () => {
     const answer = script([], [], { a: page('b', event('granted', 1)) });
     const { evermind, troubles } = faked((asked) =>
       performance.now() < end ? { status: 503, code: 'no_leader' } : answer(asked),

@@ -119,7 +119,7 @@ export class Core {
       try {
         return await attempt();
       } catch (error) {
-        // The reason of an abort can look like a temporary error, for example that of a lost lock.
+        // The reason of an abort can look like a temporary error, for example after a lost lock.
         this.throwIfEnded(signal);
         if (!isTemporary(error)) throw error;
         const delay = REPEAT_AFTER * (0.5 + Math.random());
