@@ -1,6 +1,7 @@
 //! The state that the parts of a node share. It exists before consensus starts.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use evermind_advice::SharedStatistics;
 use evermind_lock::command::{Command, NodeId};
@@ -21,6 +22,7 @@ use super::time::clock::Clocks;
 use super::time::cluster_clock::ClusterClock;
 use super::watch::LockEventLog;
 use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
+use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 
@@ -50,6 +52,8 @@ pub(crate) struct NodeState {
     pub(crate) lock_events: Arc<LockEventLog>,
     pub(crate) statistics: Arc<SharedStatistics>,
     pub(crate) counters: Counters,
+    /// True once this node has applied everything that was committed when it started.
+    has_replayed: AtomicBool,
 }
 
 impl NodeState {
@@ -82,6 +86,7 @@ impl NodeState {
             lock_events: Arc::new(LockEventLog::new(applied_index(&progress))),
             statistics: Arc::new(SharedStatistics::new(progress.now_ms)),
             counters: Counters::default(),
+            has_replayed: AtomicBool::new(false),
             table,
         };
         (Arc::new(state), queue)
@@ -122,6 +127,24 @@ impl NodeState {
     /// now on are recent, so their timestamps can be used to estimate the current time.
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
+        self.has_replayed.store(true, Ordering::Release);
+    }
+
+    /// Checks that the cluster version is at least `needed`.
+    ///
+    /// # Errors
+    /// [`NodeError::NotUpgraded`] if it is lower. While this node replays the log, the upgrade may
+    /// be in a later entry, so the error is [`NodeError::NoLeader`], which clients retry.
+    pub(crate) fn require_level(&self, needed: u8) -> Result<(), NodeError> {
+        // Read first: the replay may finish after the table is read.
+        let has_replayed = self.has_replayed.load(Ordering::Acquire);
+        if self.table.read(LockTable::level) >= needed {
+            Ok(())
+        } else if has_replayed {
+            Err(NodeError::NotUpgraded)
+        } else {
+            Err(NodeError::no_leader())
+        }
     }
 
     fn progressed(&self, progress: &Progress) {

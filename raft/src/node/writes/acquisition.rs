@@ -11,7 +11,6 @@ use evermind_lock::command::{Acquire, Action, Attachment, OpId};
 use evermind_lock::description::Description;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Outcome};
-use evermind_lock::table::LockTable;
 use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN};
@@ -72,10 +71,14 @@ impl Acquisition {
         resource: Resource,
         gate: Gate,
     ) -> Self {
-        let mut is_refused = false;
-        if !acquire.claim.is_plain() && state.table.read(LockTable::level) < DETAILED {
-            is_refused = acquire.claim.has_options();
-            acquire.claim.description = Description::default();
+        let mut refusal = None;
+        if !acquire.claim.is_plain() {
+            match state.require_level(DETAILED) {
+                Err(NodeError::NotUpgraded) if !acquire.claim.has_options() => {
+                    acquire.claim.description = Description::default();
+                }
+                checked => refusal = checked.err(),
+            }
         }
         let since = state.clock.since_boot();
         let mut acquisition = Self {
@@ -90,8 +93,8 @@ impl Acquisition {
         let window = Duration::from_millis(acquire.window_ms);
         let is_idempotent = acquire.idempotency.is_some();
         let send_within = is_idempotent.then_some(SEND_IDEMPOTENT_WITHIN);
-        if is_refused {
-            acquisition.stage = Stage::Refused(NodeError::NotUpgraded);
+        if let Some(error) = refusal {
+            acquisition.stage = Stage::Refused(error);
             return acquisition;
         }
         let (resource, holder) = (acquisition.resource.clone(), acquire.holder.clone());

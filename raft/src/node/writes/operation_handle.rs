@@ -6,7 +6,6 @@ use std::time::Duration;
 use evermind_lock::command::{Action, Attachment, OpId};
 use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::outcome::Decision;
-use evermind_lock::table::LockTable;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -61,7 +60,8 @@ impl OperationHandle {
     /// All timeouts include the time spent waiting for `permit`.
     ///
     /// # Errors
-    /// [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] and [`NodeError::Stopping`].
+    /// The errors of [`NodeState::require_level`], [`NodeError::TooManyOperations`] and
+    /// [`NodeError::Stopping`].
     pub(crate) fn submit(
         state: &Arc<NodeState>,
         action: Action,
@@ -72,8 +72,8 @@ impl OperationHandle {
     ) -> Result<Self, NodeError> {
         evermind_lock::mutant!(TenthRefused, one in 10: return Err(NodeError::no_leader()));
         let needed = action.level();
-        if needed > LEVEL_MIN && needed > state.table.read(LockTable::level) {
-            return Err(NodeError::NotUpgraded);
+        if needed > LEVEL_MIN {
+            state.require_level(needed)?;
         }
         let now = Instant::now();
         let waited = permit.waited;

@@ -149,3 +149,17 @@ async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     assert!(sent.is_none());
     assert_eq!(acquisition.decision().await, Err(NodeError::no_leader()));
 }
+
+#[tokio::test]
+async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
+    let (state, _queue) = testing::state();
+    let refusal = async || {
+        let mut acquire = resumable(false).acquire;
+        acquire.claim.max_hold_ms = Some(5_000);
+        let mut acquisition = Acquisition::start(&state, acquire, resource(), gate());
+        acquisition.decision().await.unwrap_err()
+    };
+    assert!(matches!(refusal().await, NodeError::NoLeader { .. }));
+    state.caught_up();
+    assert!(matches!(refusal().await, NodeError::NotUpgraded));
+}
