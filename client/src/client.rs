@@ -8,15 +8,15 @@ mod lifecycle;
 mod lock_admin;
 mod majority;
 mod members;
+mod node_reads;
 mod sessions;
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use evermind_protocol::{
-    AcquireRequest, Arrivals, ClusterInfo, ExtendRequest, Extended, Grant, LockInfo,
-    LockStatistics, LocksPage, ReleaseRequest, Released, RetryCosts,
+    AcquireRequest, ExtendRequest, Extended, Grant, LockInfo, LocksPage, ReleaseRequest, Released,
 };
 use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -25,7 +25,6 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use self::held::Holder;
-use crate::attempt::{Attempt, classify};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
@@ -306,76 +305,6 @@ impl Client {
         let mark = if query.is_empty() { "" } else { "?" };
         self.read(format!("/v1/locks{mark}{}", query.join("&")))
             .await
-    }
-
-    /// Returns the cluster's members and leader as one node sees them. Fails without retrying if
-    /// the node is unreachable or rejects the API key.
-    pub async fn cluster(&self, endpoint: &Endpoint) -> Result<Response<ClusterInfo>, Error> {
-        parse(self.get_once(endpoint, "/v1/cluster").await?)
-    }
-
-    /// Returns one node's report on how much quota was used by acquires that had to wait for a
-    /// lock. The report covers the keys that start with `prefix`, and suggests cheaper retry
-    /// settings. Fails without retrying if the node is unreachable or rejects the API key.
-    pub async fn retry_costs(
-        &self,
-        endpoint: &Endpoint,
-        prefix: &str,
-    ) -> Result<Response<RetryCosts>, Error> {
-        let path = format!("/v1/optimize?goal=cost&prefix={}", encode(prefix));
-        parse(self.get_once(endpoint, &path).await?)
-    }
-
-    /// Returns one node's usage statistics for the 1,000 busiest locks whose keys start with
-    /// `prefix`. Fails without retrying if the node is unreachable or rejects the API key.
-    pub async fn lock_statistics(
-        &self,
-        endpoint: &Endpoint,
-        prefix: &str,
-    ) -> Result<Response<LockStatistics>, Error> {
-        let path = format!("/v1/stats/keys?limit=1000&prefix={}", encode(prefix));
-        parse(self.get_once(endpoint, &path).await?)
-    }
-
-    /// Returns one node's trace of a lock's recent acquires, for simulating other retry settings.
-    /// Fails without retrying if the node is unreachable or refuses the request.
-    pub async fn arrivals(
-        &self,
-        endpoint: &Endpoint,
-        key: &str,
-    ) -> Result<Response<Arrivals>, Error> {
-        let path = format!("/v1/stats/arrivals?key={}", encode(key));
-        parse(self.get_once(endpoint, &path).await?)
-    }
-
-    /// Returns `true` if the node is ready: it has a leader and has applied all committed entries.
-    /// Fails without retrying if the node is unreachable.
-    pub async fn is_ready(&self, endpoint: &Endpoint) -> Result<bool, Error> {
-        match self.get_once(endpoint, "/readyz").await {
-            Ok(reply) => Ok(reply.status == 200),
-            Err(Error::Refused(_) | Error::Unavailable { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns one node's wall-clock time from its `Date` header (resolution 1 s), or `None` if the
-    /// header is missing. Fails without retrying if the node is unreachable.
-    pub async fn clock(&self, endpoint: &Endpoint) -> Result<Option<SystemTime>, Error> {
-        Ok(self.get_once(endpoint, "/livez").await?.date)
-    }
-
-    async fn get_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
-        let mut call = Call::get(path);
-        // A load balancer that forwards connections can then choose another node for the next call.
-        call.closes = true;
-        let timeout = self.nodes.response_timeout;
-        let outcome = self.nodes.transport.send(endpoint, &call, timeout);
-        match classify(outcome.await?, endpoint) {
-            Attempt::Answered(reply) => Ok(reply),
-            Attempt::Forgotten(problem) => Err(Error::Refused(Box::new(problem))),
-            Attempt::Fatal(error) => Err(error),
-            Attempt::Failed(failure) => Err(failure.error),
-        }
     }
 
     async fn read<T: DeserializeOwned>(&self, path: String) -> Result<Response<T>, Error> {
