@@ -3,7 +3,7 @@
 //!
 //! The small size has few connections and a generous bound. The full size has 1,000 connections at
 //! each node, and a bound of 100 ms. It needs `cargo build --profile dist`:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run -p evermind hostile_tenant:: --run-ignored all --no-capture`.
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run -p evermind hostile_tenant:: --no-capture`.
 
 mod flood;
 mod honest;
@@ -160,7 +160,6 @@ fn limit_changes(clients: &[Client]) -> Statuses {
 }
 
 #[test]
-#[ignore = "needs a dist build and a quiet machine"]
 fn another_tenant_is_served_and_the_leader_stays() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
