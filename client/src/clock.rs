@@ -79,6 +79,16 @@ pub fn deadline(sent: Moment, waited: Duration, expires_in: Duration) -> Moment 
     sent.plus(span.saturating_sub(span / DRIFT_DIVISOR))
 }
 
+/// Formats milliseconds compactly: `850ms`, `12.3s`, `2m05s`, `1h00m`.
+pub fn format_ms(ms: u64) -> String {
+    match ms {
+        0..1_000 => format!("{ms}ms"),
+        1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
+        60_000..3_600_000 => format!("{}m{:02}s", ms / 60_000, ms % 60_000 / 1_000),
+        _ => format!("{}h{:02}m", ms / 3_600_000, ms % 3_600_000 / 60_000),
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
@@ -108,5 +118,18 @@ mod tests {
     fn the_clock_is_monotonic() {
         let first = Moment::now();
         assert!(Moment::now() >= first);
+    }
+
+    #[test]
+    fn durations_are_shown_short() {
+        for (ms, text) in [
+            (0, "0ms"),
+            (999, "999ms"),
+            (12_345, "12.3s"),
+            (125_000, "2m05s"),
+            (3_660_000, "1h01m"),
+        ] {
+            assert_eq!(format_ms(ms), text);
+        }
     }
 }

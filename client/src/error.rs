@@ -6,6 +6,7 @@ use std::time::Duration;
 use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
 use serde::de::IgnoredAny;
 
+use crate::clock::format_ms;
 use crate::connect_error::ConnectError;
 
 /// The error of a client operation.
@@ -309,11 +310,11 @@ impl fmt::Display for Problem {
                 None => holder.owner.as_deref().unwrap_or("an unnamed client"),
             };
             let what = holder.key.as_deref().unwrap_or("it");
-            let left = Duration::from_millis(holder.expires_in_ms);
+            let left = format_ms(holder.expires_in_ms);
             let token = holder.fencing_token;
             write!(
                 f,
-                ": {who} holds {what} for another {left:.1?}, with fencing token {token}"
+                ": {who} holds {what} for another {left}, with fencing token {token}"
             )?;
         }
         match &self.keys[..] {

@@ -66,7 +66,7 @@ pub use client::{
     Backup, Client, HeldLock, Leader, LeaderChange, LeaderObserver, Lease, LockEvents, LockGuard,
     LockOf, ReceivedEvent, Session, SessionsOf, Watch,
 };
-pub use clock::{DRIFT_DIVISOR, Moment, deadline};
+pub use clock::{DRIFT_DIVISOR, Moment, deadline, format_ms};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
 pub use error::{Error, Loss, Problem};

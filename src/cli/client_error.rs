@@ -105,10 +105,7 @@ const NO_MAJORITY: &str = "start the other nodes, or check the network between t
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
     match code {
-        Code::LockHeld => (
-            NOT_ACQUIRED,
-            "wait longer, for example with --wait 30s or --wait forever",
-        ),
+        Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
         Code::Evicted => (
             NOT_ACQUIRED,
             "an administrator evicted the request: ask why before you retry; `evermind audit` shows who it was",

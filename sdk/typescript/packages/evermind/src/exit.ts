@@ -55,8 +55,7 @@ export class Failure extends Error {
     if (EvermindError.is(error)) {
       const [code, hint] = BY_CODE[error.code] ?? OTHERWISE;
       const id = error.requestId === undefined ? '' : ` (request ${error.requestId})`;
-      const message = `${reasonOf(error)}${holderOf(error)}${id}`;
-      return new Failure(message, code, hint, { cause: error });
+      return new Failure(`${describe(error)}${id}`, code, hint, { cause: error });
     }
     return new Failure(error instanceof Error ? error.message : String(error), EXIT.other);
   }
@@ -74,9 +73,13 @@ export class Failure extends Error {
   }
 }
 
-/** Returns an error's message, without the SDK's own description of the lock and its holder. */
-function reasonOf({ message, body }: EvermindError): string {
-  return typeof body === 'object' && message.startsWith(`${body.message} (lock `) ? body.message : message;
+/** Returns an error's message, with the holder and the lock worded as in the Rust CLI. */
+function describe(error: EvermindError): string {
+  const { message, body } = error;
+  const reason = typeof body === 'object' ? body.message : message;
+  // The SDK appends `(lock "key", held by …)`.
+  const lock = /^ \(lock "(?:[^"\\]|\\.)*"/.exec(message.slice(reason.length));
+  return lock ? `${reason}${holderOf(error)}${lock[0]})` : `${message}${holderOf(error)}`;
 }
 
 /** Describes the holder of the lock, if the error response has one. */
