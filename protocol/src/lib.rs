@@ -16,6 +16,7 @@
 
 mod api_keys;
 mod audit;
+mod batch;
 mod cluster;
 mod code;
 mod events;
@@ -36,6 +37,7 @@ mod wait;
 
 pub use api_keys::*;
 pub use audit::*;
+pub use batch::*;
 pub use cluster::*;
 pub use code::*;
 pub use events::*;
