@@ -31,6 +31,18 @@ test("the client's owner is the default, except in a session", async () => {
   expect(sent('/v1/sessions')).toMatchObject([{ owner: 'ann' }]);
 });
 
+test('a refusal has the key of the lock that is held', async () => {
+  const refusal = { status: 423, code: 'lock_held', message: 'held' };
+  const { evermind } = faked(
+    ({ fields }) => (fields['keys'] ? { ...refusal, holder: { key: 'p/b' } } : refusal),
+    {
+      prefix: 'p/',
+    },
+  );
+  await expect(evermind.lock('a')).rejects.toMatchObject({ key: 'p/a' });
+  await expect(evermind.lock(['a', 'b'])).rejects.toMatchObject({ key: 'p/b' });
+});
+
 test('a call without a routine acquires nothing', async () => {
   const { evermind, seen } = faked(healthy);
   await expect(evermind.withLock('k', {} as () => 0)).rejects.toThrow(/must be the function/);

@@ -75,11 +75,9 @@ export class Failure extends Error {
 
 /** Returns an error's message, with the holder and the lock worded as in the Rust CLI. */
 function describe(error: EvermindError): string {
-  const { message, body } = error;
-  const reason = typeof body === 'object' ? body.message : message;
-  // The SDK appends `(lock "key", held by …)`.
-  const lock = /^ \(lock "(?:[^"\\]|\\.)*"/.exec(message.slice(reason.length));
-  return lock ? `${reason}${holderOf(error)}${lock[0]})` : `${message}${holderOf(error)}`;
+  const { message, body, key } = error;
+  if (typeof body !== 'object' || key === undefined) return `${message}${holderOf(error)}`;
+  return `${body.message}${holderOf(error)} (lock ${JSON.stringify(key)})`;
 }
 
 /** Describes the holder of the lock, if the error response has one. */

@@ -15,6 +15,8 @@ export interface ErrorDetails {
   readonly retryAfter?: number | undefined;
   /** The response body: the API's error object, or the text from another server such as a proxy. */
   readonly body?: Problem | string | undefined;
+  /** The key of the lock that was refused or lost, with the client's prefix, if it is one key. */
+  readonly key?: string | undefined;
   /** The underlying error, if any. */
   readonly cause?: unknown;
 }
@@ -29,12 +31,13 @@ export class EvermindError extends Error implements ErrorDetails {
   declare readonly requestId: string | undefined;
   declare readonly retryAfter: number | undefined;
   declare readonly body: Problem | string | undefined;
+  declare readonly key: string | undefined;
 
   constructor(message: string, details: ErrorDetails) {
     // Sets `cause`, if there is one.
     super(message, details);
-    const { code, status, requestId, retryAfter, body } = details;
-    Object.assign(this, { code, status, requestId, retryAfter, body });
+    const { code, status, requestId, retryAfter, body, key } = details;
+    Object.assign(this, { code, status, requestId, retryAfter, body, key });
   }
 
   /**
@@ -42,8 +45,8 @@ export class EvermindError extends Error implements ErrorDetails {
    * an error.
    */
   toJSON(): object {
-    const { name, message, code, status, requestId, retryAfter, body } = this;
-    return { name, message, code, status, requestId, retryAfter, body };
+    const { name, message, code, status, requestId, retryAfter, body, key } = this;
+    return { name, message, code, status, requestId, retryAfter, body, key };
   }
 
   /** Returns true if `value` is an instance of this class, from any copy of this package. */

@@ -274,7 +274,7 @@ export class Lock implements HeldLock {
     if (!this.#lost) {
       const why = cause instanceof Error ? cause.message : 'it was not extended in time';
       const message = `the lock ${JSON.stringify(this.key)} was lost: ${why}`;
-      this.#lost = new LockLostError(message, { code: 'lock_lost', cause });
+      this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key: this.key });
       this.#stopTicking();
       this.#over?.abort();
       this.#terms.over(this);

@@ -125,14 +125,15 @@ export function named(reply: Reply, { key, keys }: Keyed): Reply {
   const { error } = reply;
   if (typeof error?.body !== 'object' || ![404, 409, 423].includes(error.status ?? 0)) return reply;
   const { holder, delay } = error.body;
-  let about = `lock ${JSON.stringify(holder?.key ?? key ?? keys)}`;
+  key = holder?.key ?? key;
+  let about = `lock ${JSON.stringify(key ?? keys)}`;
   if (delay !== undefined) about += `, in its lock delay for ${delay} ms`;
   else if (holder) {
     const owner = holder.owner === undefined ? 'an unnamed client' : JSON.stringify(holder.owner);
     about += `, held by ${owner} with fencing token ${holder.fencingToken}`;
   }
   // A new error, because the stack trace contains the message.
-  return { ...reply, error: errorOf(`${error.message} (${about})`, error) };
+  return { ...reply, error: Object.assign(errorOf(`${error.message} (${about})`, error), { key }) };
 }
 
 /** Returns true if a response has all fields that are needed to use and release the lock. */

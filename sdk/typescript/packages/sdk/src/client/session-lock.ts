@@ -117,7 +117,7 @@ export class SessionLock implements HeldLock {
     if (!this.#lost) {
       const why = cause instanceof Error ? cause.message : 'its session was not kept alive in time';
       const message = `the lock ${JSON.stringify(this.key)} was lost: ${why}`;
-      this.#lost = new LockLostError(message, { code: 'lock_lost', cause });
+      this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key: this.key });
       this.#finish();
       this.#routine.abort(this.#lost);
       // A session reports its own end.
