@@ -55,7 +55,8 @@ export {
   type ErrorDetails,
 } from './errors.js';
 export { Evermind } from './evermind.js';
+export type { HeldLock } from './grant.js';
 export type { Fetch, FetchInit } from './http/exchange.js';
 export { createApiKey, deleteApiKey, type ApiKeyOptions, type ApiKeyTerms } from './keys.js';
-export type { HeldLock, Lock } from './lock.js';
+export type { Lock } from './lock.js';
 export type { Session } from './session.js';

@@ -1,11 +1,10 @@
-/// <reference lib="esnext.disposable" preserve="true" />
 import { type Moment, deadline, left, monotonic } from './clock.js';
-import type { AcquireResponse, ExtendResponse, ReleaseTerms, Reliance } from './contract.js';
-import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
-import { type Reply, hasNumbers, notUnderstood, unanswered } from './http/exchange.js';
-import type { Affinity } from './http/operations.js';
-import { follow, later } from './timers.js';
+import type { AcquireResponse, ExtendResponse } from './contract.js';
+import type { EvermindError } from './errors.js';
+import { Grant, type Terms, isOver, releaseQuietly } from './grant.js';
+import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
 import type { Transport } from './http/transport.js';
+import { later } from './timers.js';
 
 /**
  * Bounds of the hedge delay of an extension, in ms. After 10% of the lease without a response, the
@@ -26,74 +25,14 @@ export const TICK = 200;
 export const DOUBT_MAX = 1_000;
 /** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
 const DOUBT_HEDGE = 250;
-/** The longest `after` of a release that the server allows, in ms. */
-const AFTER_MAX = 86_400_000;
-/** Timeout of a release, in ms. */
-const RELEASE_MAX = 2_000;
-/** Hedge delay of a release, in ms: short enough to reach three nodes. */
-const RELEASE_HEDGE = 400;
-
-/** A held lock, as passed to the routine of {@link Evermind.withLock}. */
-export interface HeldLock extends Reliance {
-  /** The lock's key, with the client's prefix. With several keys, the first in byte order. */
-  readonly key: string;
-  /** The keys of all locks in this grant, including the client's prefix. */
-  readonly keys: readonly string[];
-  /** Identifies the holder. Keep it secret: it authorizes extending and releasing the lock. */
-  readonly uuid: string;
-  /**
-   * The fencing token, higher than the token of every earlier grant in the cluster. Send it to the
-   * protected resource, which should reject tokens below the highest `fenceFrom` it has seen. This
-   * stops a paused process whose lease has expired.
-   */
-  readonly fencingToken: number;
-  /**
-   * The lowest fencing token that the protected resource should still accept. For an exclusive lock
-   * it equals `fencingToken`; for a shared lock it is the token of the first shared holder. It is 0
-   * for a semaphore, whose tokens do not order its holders.
-   */
-  readonly fenceFrom: number;
-  /**
-   * Aborted with a {@link LockLostError} when the lock may be lost, in any of these cases:
-   *
-   * - The monotonic clock has passed the deadline. This check needs no network.
-   * - The wall clock has passed the deadline, and the cluster does not confirm the lock within 1 s.
-   * - The cluster reports that the grant has ended.
-   *
-   * Aborting the caller's own signal also aborts this signal, but does not release the lock. The
-   * abort can be up to 200 ms late, or later if the process is paused. {@link Reliance.remaining}
-   * reads the clocks directly.
-   */
-  readonly signal: AbortSignal;
-}
-
-/** The settings that a {@link Lock} gets from the client that acquired it. */
-export interface Terms {
-  /** True if the uuid was generated for this lock, so that no other grant has it. */
-  readonly ours: boolean;
-  readonly signal: AbortSignal | null | undefined;
-  /** Called when the lock was released or lost. */
-  readonly over: (lock: HeldLock) => void;
-  /** Called once if the lock is lost. Must not throw. */
-  readonly onLost?: ((error: LockLostError, lock: HeldLock) => void) | undefined;
-}
 
 /** A lock whose lease is extended until it is released. Created by {@link Evermind.lock}. */
-// eslint-disable-next-line @typescript-eslint/no-unsafe-declaration-merging -- the rest is below the class
-export class Lock implements HeldLock {
-  readonly key: string;
-  readonly keys: readonly string[];
-  readonly uuid: string;
-  readonly fencingToken: number;
-  readonly fenceFrom: number;
+export class Lock extends Grant {
   readonly #transport: Transport;
-  readonly #terms: Terms;
   /** The lease in ms. */
   readonly #lease: number;
-  readonly #routine = new AbortController();
   /** Cancels the extensions in progress. Created by the first, because an abort is expensive. */
   #over: AbortController | undefined;
-  readonly #unfollow: () => void;
   #deadline!: Moment;
   /** The remaining lease in the newest response, in ms, and the arrival of that response (monotonic). */
   #left!: number;
@@ -103,27 +42,15 @@ export class Lock implements HeldLock {
   #trouble: unknown;
   /** The monotonic time at which the wall clock was first seen to be past the deadline. */
   #doubted: number | undefined;
-  #lost: LockLostError | undefined;
-  #released: Promise<boolean> | undefined;
-  #stopTicking: () => void = () => undefined;
+  #stopTicking: (() => void) | undefined;
 
   /** @internal */
   constructor(transport: Transport, reply: Reply, terms: Terms) {
-    const grant = reply.body as AcquireResponse;
-    this.key = grant.config.key;
-    this.keys = grant.config.keys ?? [this.key];
-    this.uuid = grant.config.uuid;
-    this.fencingToken = grant.fencingToken;
-    this.fenceFrom = grant.fenceFrom ?? (grant.config.limit ? 0 : grant.fencingToken);
+    super(reply, terms);
+    const { config, waited, expiresIn } = reply.body as AcquireResponse;
     this.#transport = transport;
-    this.#terms = terms;
-    this.#lease = grant.config.lease ?? grant.expiresIn;
-    this.#unfollow = follow(this.#routine, terms.signal);
-    this.#renew(reply, grant.waited, grant.expiresIn);
-  }
-
-  get signal(): AbortSignal {
-    return this.#routine.signal;
+    this.#lease = config.lease ?? expiresIn;
+    this.#renew(reply, waited, expiresIn);
   }
 
   /**
@@ -133,7 +60,7 @@ export class Lock implements HeldLock {
   readonly remaining = (): number => {
     const ms = left(this.#deadline);
     // If the grant has ended, the deadline does not matter.
-    return this.#lost || this.#released ? Math.min(0, ms) : ms;
+    return this.hasEnded() ? Math.min(0, ms) : ms;
   };
 
   /**
@@ -141,38 +68,30 @@ export class Lock implements HeldLock {
    *
    * @internal
    */
-  async begin(): Promise<void> {
+  begin(): Promise<void> | undefined {
+    const verify = (): undefined => {
+      if (this.remaining() <= 0) throw this.lose(this.#trouble);
+    };
     this.#tick();
-    await this.#extending;
-    if (this.#lost ?? this.remaining() <= 0) throw this.lose(this.#trouble);
+    if (this.#extending) return this.#extending.then(verify);
+    verify();
+    return undefined;
   }
 
-  /**
-   * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the
-   * release within 2 s; otherwise the lock expires with its lease. With `after`, the lock stays
-   * closed to all clients for that many ms, but not beyond its lease.
-   *
-   * @throws {@link LockLostError} if the lock was already lost.
-   */
-  release(terms?: ReleaseTerms): Promise<boolean> {
-    return (this.#released ??= this.#release(terms?.after));
-  }
-
-  async #release(after: number | undefined): Promise<boolean> {
-    // After a pause of the process this may run before the timer.
+  /** @internal */
+  check(): void {
     if (this.#isPast()) this.lose(this.#trouble);
-    const doubted = this.remaining() <= 0;
-    this.#stopTicking();
+  }
+
+  /** @internal */
+  protected stop(): void {
+    this.#stopTicking?.();
     this.#over?.abort();
-    this.#unfollow();
-    this.#terms.over(this);
-    // The caller may have reacquired the lock under its own uuid. Do not release that grant.
-    if (this.#lost && !this.#terms.ours) throw this.#lost;
-    const error = await releaseQuietly(this.#transport, this.key, this.uuid, doubted, after);
-    // A confirmed release shows that the lock was held until then.
-    if (isOver(error) || (doubted && error)) this.lose(error);
-    if (this.#lost) throw this.#lost;
-    return error === undefined;
+  }
+
+  /** @internal */
+  protected sendRelease(doubted: boolean, after?: number): Promise<EvermindError | undefined> {
+    return releaseQuietly(this.#transport, this.key, this.uuid, doubted, after);
   }
 
   #renew({ sent, received }: Reply, waited: number, expiresIn: number): void {
@@ -182,11 +101,8 @@ export class Lock implements HeldLock {
   }
 
   readonly #tick = (): void => {
-    if (this.#lost) return;
-    if (this.#isPast()) {
-      this.lose(this.#trouble);
-      return;
-    }
+    this.check();
+    if (this.hasEnded()) return;
     const remaining = this.remaining();
     if (remaining > 0) this.#doubted = undefined;
     else if (this.#doubted === undefined) {
@@ -249,7 +165,7 @@ export class Lock implements HeldLock {
       if (reply.error) throw reply.error;
       if (!hasNumbers(reply, 'expiresIn', 'fencingToken')) throw notUnderstood();
       const { expiresIn, fencingToken } = reply.body as ExtendResponse;
-      if (this.#lost) return;
+      if (this.hasEnded()) return;
       // Another grant under the same uuid.
       if (fencingToken !== this.fencingToken) {
         this.lose(undefined);
@@ -264,73 +180,4 @@ export class Lock implements HeldLock {
       if (isOver(error)) this.lose(error);
     }
   }
-
-  /**
-   * Reports the lock as lost, and stops extending it. Only the first cause counts.
-   *
-   * @internal
-   */
-  lose(cause: unknown): LockLostError {
-    if (!this.#lost) {
-      const why = cause instanceof Error ? cause.message : 'it was not extended in time';
-      const message = `the lock ${JSON.stringify(this.key)} was lost: ${why}`;
-      this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key: this.key });
-      this.#stopTicking();
-      this.#over?.abort();
-      this.#terms.over(this);
-      this.#routine.abort(this.#lost);
-      this.#terms.onLost?.(this.#lost, this);
-    }
-    return this.#lost;
-  }
-}
-
-// eslint-disable-next-line @typescript-eslint/no-unsafe-declaration-merging -- defined right below
-export interface Lock extends AsyncDisposable {
-  /** Calls {@link Lock.release} at the end of `await using`. Missing if the runtime does not support it. */
-  [Symbol.asyncDispose]: () => Promise<void>;
-}
-
-// Without the symbol, a method in the class would have the name "undefined".
-if ((Symbol as { asyncDispose?: symbol }).asyncDispose) {
-  Object.defineProperty(Lock.prototype, Symbol.asyncDispose, {
-    async value(this: Lock) {
-      await this.release();
-    },
-  });
-}
-
-/**
- * Releases a lock or cancels a wait, within 2 s. Never rejects: resolves to the error, if any.
- * `doubted` is true if the lease may already have expired.
- */
-export async function releaseQuietly(
-  transport: Transport,
-  key: string,
-  uuid: string,
-  doubted = false,
-  after?: number,
-  affinity?: Affinity,
-): Promise<EvermindError | undefined> {
-  try {
-    const reply = await transport.call({
-      method: 'POST',
-      path: '/lock/release',
-      // A value that the server rejects would leave the lock held.
-      body: { key, uuid, after: after && after > 0 ? Math.min(Math.ceil(after), AFTER_MAX) : undefined },
-      hedge: RELEASE_HEDGE,
-      timeout: RELEASE_MAX,
-      affinity,
-    });
-    // `softened` means that an earlier attempt probably released the lock. It does not prove that
-    // the lock was held until then.
-    return reply.softened && !doubted ? undefined : reply.error;
-  } catch (error) {
-    return EvermindError.is(error) ? error : unanswered();
-  }
-}
-
-/** Returns true if the cluster reports that the grant has ended. */
-export function isOver(error: unknown): boolean {
-  return NotOwnerError.is(error) || LockNotFoundError.is(error) || LockLostError.is(error);
 }

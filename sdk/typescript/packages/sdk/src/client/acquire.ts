@@ -1,9 +1,9 @@
 import { invalid, sendable } from '../checked.js';
 import type { AcquireOptions, CallOptions } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
+import { releaseQuietly } from '../grant.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
 import type { Affinity } from '../http/operations.js';
-import { releaseQuietly } from '../lock.js';
 import { later } from '../timers.js';
 import type { Core } from './core.js';
 

@@ -1,9 +1,9 @@
 import { monotonic } from '../clock.js';
-import type { AcquireResponse, CallOptions, ReleaseTerms, Reliance } from '../contract.js';
+import type { AcquireResponse, CallOptions, Reliance } from '../contract.js';
 import { EvermindError, InvalidRequestError, type LockLostError } from '../errors.js';
+import type { Grant, HeldLock } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
 import { type Call, Transport } from '../http/transport.js';
-import type { HeldLock } from '../lock.js';
 import { follow, pause, throwIfAborted } from '../timers.js';
 import { defaultEndpoints, defaultOwner, variable } from './environment.js';
 import type { EvermindOptions, Trouble } from './options.js';
@@ -15,14 +15,6 @@ const DRAIN_STEP = 10;
 const REPEAT_AFTER = 1_000;
 
 type Signal = CallOptions['signal'];
-
-/** A lock that the client keeps alive, by its lease or by a session. */
-export interface ManagedLock extends HeldLock {
-  /** Starts watching the lock. Throws if it is already lost. */
-  begin(): Promise<void> | void;
-  lose(cause: unknown): unknown;
-  release(options?: ReleaseTerms): Promise<boolean>;
-}
 
 /** A session that the client keeps alive. */
 export interface ManagedSession {
@@ -36,7 +28,7 @@ export interface ManagedSession {
 
 /** The client's record of a lock that is neither released nor lost. */
 export interface Holding {
-  readonly lock: ManagedLock;
+  readonly lock: Grant;
   readonly config: AcquireResponse['config'];
   /** The lock's entry in {@link Core.adopted}, if any. */
   readonly adopted: string | undefined;

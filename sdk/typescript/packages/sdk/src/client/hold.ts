@@ -1,10 +1,10 @@
 import { invalid } from '../checked.js';
 import type { AcquireResponse, Keys, LockOptions, LockTerms } from '../contract.js';
+import type { Grant, HeldLock, Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
-import type { HeldLock, Terms } from '../lock.js';
 import { uuid } from '../uuid.js';
 import { type AcquireBody, acquire, qualify } from './acquire.js';
-import type { Core, ManagedLock } from './core.js';
+import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
 import { refuseReentry, under } from './nested.js';
 
@@ -24,7 +24,7 @@ export interface Keeper<L> {
 /**
  * Acquires a lock that `keeper` keeps alive. `target` is the keys, or the options with the keys.
  */
-export async function take<L extends ManagedLock>(
+export async function take<L extends Grant>(
   core: Core,
   keeper: Keeper<L>,
   target: Keys | LockOptions,
@@ -65,7 +65,7 @@ export async function take<L extends ManagedLock>(
 /** Implements all forms of `withLock`. */
 export async function withLock<T>(
   core: Core,
-  keeper: Keeper<ManagedLock>,
+  keeper: Keeper<Grant>,
   target: Keys | LockOptions,
   second: LockTerms | Routine<T> | undefined,
   third: Routine<T> | undefined,
@@ -82,7 +82,7 @@ export function checkRoutine<T>(routine: Routine<T> | undefined): Routine<T> {
 }
 
 /** Runs a routine while the lock is held, and releases it. */
-export async function hold<T>(core: Core, lock: ManagedLock, routine: Routine<T>): Promise<T> {
+export async function hold<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> {
   // The routine may only wait for its signal, and the timers of a lock do not keep a process alive.
   keepRunning();
   core.busy += 1;
