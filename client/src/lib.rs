@@ -55,7 +55,6 @@ mod holder;
 mod node_pool;
 mod operations;
 mod queued_acquire;
-mod reserved_names;
 mod resolver;
 mod response;
 mod route;

@@ -1,5 +1,7 @@
 //! Sends one HTTP request and reads its reply.
 
+pub(crate) mod reserved_names;
+
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,7 +27,6 @@ use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::operations::Operation;
-use crate::reserved_names;
 use crate::resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 
 /// The TCP connect timeout, excluding DNS. It is divided equally among a name's addresses.

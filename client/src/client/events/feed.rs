@@ -14,8 +14,7 @@ use super::watch::{ReceivedEvent, Watch};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
-use crate::reserved_names;
-use crate::transport::{Call, Download};
+use crate::transport::{Call, Download, reserved_names};
 
 /// A stream is reopened after this long without data. An idle node sends `progress` only every
 /// 15 s, too rarely to detect a frozen node within the default lease of 10 s.
