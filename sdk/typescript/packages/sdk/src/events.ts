@@ -58,7 +58,7 @@ export async function* watch(
         : gap;
     }
     for (const event of events) {
-      core.throwIfEnded(signal);
+      core.transport.throwIfEnded(signal);
       yield event;
     }
   }

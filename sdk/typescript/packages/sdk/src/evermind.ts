@@ -140,13 +140,13 @@ export class Evermind extends Requests {
   async session({ signal, ttl = 15_000, owner, ...rest }: SessionOptions = {}): Promise<Session> {
     const core = this.#core;
     const body = sendable({ ttl, owner: owner === undefined ? core.owner : owner, ...rest });
-    const open = () => core.call({ method: 'POST', path: '/v1/sessions', body }, signal);
+    const open = () => core.transport.call({ method: 'POST', path: '/v1/sessions', body, signal });
     let reply = await open();
     // A response was lost, and the session that it opened has expired since.
     if (reply.error?.status === 404) reply = await open();
     if (reply.error) throw reply.error;
     if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
-    core.throwIfEnded(undefined);
+    core.transport.throwIfEnded(undefined);
     return new Session(core, reply);
   }
 

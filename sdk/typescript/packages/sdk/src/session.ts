@@ -128,7 +128,7 @@ export class Session implements Reliance {
   }
 
   #keeper(): Keeper<SessionLock> {
-    this.#core.throwIfEnded(this.signal);
+    this.#core.transport.throwIfEnded(this.signal);
     const granted = this.track();
     return {
       session: this.id,

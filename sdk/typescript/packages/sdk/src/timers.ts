@@ -12,20 +12,6 @@ export function later(ms: number, task: () => void): () => void {
   };
 }
 
-/** Resolves after `ms`, or as soon as `signal` is aborted. Never rejects. */
-export function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const done = () => {
-      clearTimeout(timer);
-      unlisten();
-      resolve();
-    };
-    const timer = setTimeout(done, ms);
-    let unlisten: () => void = () => undefined;
-    unlisten = onAbort(signal, done);
-  });
-}
-
 /** Throws the signal's reason if it is aborted. Some runtimes lack `AbortSignal.throwIfAborted`. */
 export function throwIfAborted(signal: AbortSignal | null | undefined): void {
   if (signal?.aborted) throw signal.reason ?? new DOMException('This operation was aborted', 'AbortError');

@@ -50,7 +50,7 @@ export async function acquire(
   signal: CallOptions['signal'],
   ours: boolean,
 ): Promise<Reply> {
-  core.throwIfEnded(signal);
+  core.transport.throwIfEnded(signal);
   const { retryAttempts, retryDelay, retryJitter } = sendable(body);
   if (
     wait != null &&
@@ -71,10 +71,15 @@ export async function acquire(
   let unsure = true;
   core.busy += 1;
   try {
-    const reply = await core.call(
-      { method: 'POST', path: '/lock/acquire', body, window, windowMax, affinity },
+    const reply = await core.transport.call({
+      method: 'POST',
+      path: '/lock/acquire',
+      body,
+      window,
+      windowMax,
+      affinity,
       signal,
-    );
+    });
     if (!reply.error && !isGrant(reply)) throw notUnderstood();
     unsure = isUnsure(reply.error);
     return named(reply, body);
@@ -84,7 +89,7 @@ export async function acquire(
       // One key is enough to release a multi-key grant.
       const key = body.key ?? body.keys?.[0] ?? '';
       // The end of another client's session is not known here.
-      const lasts = body.session == null ? undefined : (session?.signal ?? core.closing);
+      const lasts = body.session == null ? undefined : (session?.signal ?? { aborted: false });
       void abandon(core, key, body.uuid ?? '', lasts, undefined, affinity);
     }
   }
@@ -92,13 +97,14 @@ export async function acquire(
 
 /**
  * Releases a grant or cancels a wait that no caller uses. Never rejects. The lock of a session has
- * no lease to expire, so its release is repeated until it is confirmed or `session` is aborted.
+ * no lease to expire, so its release is repeated until it is confirmed, `session` is aborted, or the
+ * client is closed.
  */
 export async function abandon(
   core: Core,
   key: string,
   uuid: string,
-  session: AbortSignal | undefined,
+  session: Pick<AbortSignal, 'aborted'> | undefined,
   after?: number,
   affinity?: Affinity,
 ): Promise<void> {
@@ -107,7 +113,8 @@ export async function abandon(
   core.busy -= 1;
   if (!session || !isUnsure(error)) return;
   later(RELEASE_AGAIN, () => {
-    if (!session.aborted) void abandon(core, key, uuid, session, after, affinity);
+    if (!session.aborted && !core.transport.isClosing)
+      void abandon(core, key, uuid, session, after, affinity);
   });
 }
 

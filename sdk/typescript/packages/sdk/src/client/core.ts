@@ -4,7 +4,6 @@ import { EvermindError, InvalidRequestError, type LockLostError } from '../error
 import type { Grant, HeldLock } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
 import { type Call, Transport } from '../http/transport.js';
-import { follow, pause, throwIfAborted } from '../timers.js';
 import { defaultEndpoints, defaultOwner, variable } from './environment.js';
 import type { EvermindOptions, Trouble } from './options.js';
 
@@ -48,9 +47,6 @@ export class Core {
   /** The number of running acquires, routines and background releases. Closing waits for them. */
   busy = 0;
   readonly #onTrouble: EvermindOptions['onTrouble'];
-  readonly #closing = new AbortController();
-  /** Aborted when the client is closed. */
-  readonly closing = this.#closing.signal;
 
   /** @throws TypeError for invalid options. */
   constructor(options: EvermindOptions) {
@@ -87,22 +83,21 @@ export class Core {
 
   /** Calls the `onTrouble` hook outside the client's own code, and ignores its errors. */
   report(trouble: Trouble): void {
-    if (!this.#onTrouble || this.closing.aborted) return;
+    if (!this.#onTrouble || this.transport.isClosing) return;
     Promise.resolve(trouble)
       .then(this.#onTrouble)
       .catch(() => undefined);
   }
 
-  /** Sends a call, which ends when `signal` is aborted or the client is closed. */
-  call(call: Omit<Call, 'signal'>, signal: Signal): Promise<Reply> {
-    if (!signal) return this.transport.call({ ...call, signal: this.closing });
-    return this.#until(signal, (either) => this.transport.call({ ...call, signal: either }));
-  }
-
   /** Sends a GET request. */
   get(path: string, query: Record<string, string>, signal: Signal, timing?: Partial<Call>): Promise<Reply> {
     const search = new URLSearchParams(query).toString();
-    return this.call({ ...timing, method: 'GET', path: search ? `${path}?${search}` : path }, signal);
+    return this.transport.call({
+      ...timing,
+      method: 'GET',
+      path: search ? `${path}?${search}` : path,
+      signal,
+    });
   }
 
   /** Repeats `attempt` after temporary errors, without a time limit. */
@@ -112,25 +107,22 @@ export class Core {
         return await attempt();
       } catch (error) {
         // The reason of an abort can look like a temporary error, for example after a lost lock.
-        this.throwIfEnded(signal);
+        this.transport.throwIfEnded(signal);
         if (!isTemporary(error)) throw error;
         const delay = REPEAT_AFTER * (0.5 + Math.random());
         this.report({ type: 'retry', error, delay });
-        await this.#until(signal, (either) => pause(delay, either));
+        await this.transport.pause(delay, signal);
       }
     }
   }
 
-  /** Throws if `signal` is aborted or the client is closed. */
-  throwIfEnded(signal: Signal): void {
-    throwIfAborted(signal);
-    throwIfAborted(this.closing);
+  /** Implements {@link Evermind.close}. Must be called only once. */
+  close(): Promise<void> {
+    return this.transport.close((reason) => this.#drain(reason));
   }
 
-  /** Implements {@link Evermind.close}. Must be called only once. */
-  async close(): Promise<void> {
-    const reason = new EvermindError('the client was closed', { code: 'client_closed' });
-    this.#closing.abort(reason);
+  /** Ends all locks and sessions, and releases them unless a routine still runs. */
+  async #drain(reason: EvermindError): Promise<void> {
     const [holdings, sessions] = [[...this.holdings.values()], [...this.sessions.values()]];
     for (const session of sessions) session.stop();
     const releases = holdings.map(async ({ lock, hasRoutine }) => {
@@ -139,20 +131,9 @@ export class Core {
       if (!hasRoutine) await lock.release().catch(() => undefined);
     });
     const end = monotonic() + DRAIN_MAX;
-    while (this.busy > 0 && monotonic() < end) await pause(DRAIN_STEP, new AbortController().signal);
+    while (this.busy > 0 && monotonic() < end)
+      await new Promise((resolve) => setTimeout(resolve, DRAIN_STEP));
     await Promise.all([...releases, ...(this.busy > 0 ? [] : sessions.map((session) => session.close()))]);
-    this.transport.close();
-  }
-
-  /** Runs `task` with a signal that is aborted with `signal`, or when the client is closed. */
-  async #until<T>(signal: Signal, task: (either: AbortSignal) => Promise<T>): Promise<T> {
-    const either = new AbortController();
-    const unfollow = [follow(either, signal), follow(either, this.closing)];
-    try {
-      return await task(either.signal);
-    } finally {
-      for (const stop of unfollow) stop();
-    }
   }
 }
 

@@ -52,9 +52,9 @@ export async function take<L extends Grant>(
   const { config } = reply.body as AcquireResponse;
   core.holdings.set(lock, { lock, config, adopted, hasRoutine: false });
   try {
-    core.throwIfEnded(signal);
+    core.transport.throwIfEnded(signal);
     await lock.begin();
-    core.throwIfEnded(signal);
+    core.transport.throwIfEnded(signal);
   } catch (error) {
     await lock.release().catch(() => undefined);
     throw error;

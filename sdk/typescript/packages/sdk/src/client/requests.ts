@@ -129,7 +129,11 @@ export class Requests {
   async forceCloseSession(name: string, { signal }: CallOptions = {}): Promise<boolean> {
     // A session's secret id must not appear in a path, because proxies log paths.
     if (!/^ses_\d+$/.test(name)) throw invalid('name must be the public name of a session, such as ses_7');
-    const { error } = await this.#core.call({ method: 'DELETE', path: `/v1/sessions/${name}` }, signal);
+    const { error } = await this.#core.transport.call({
+      method: 'DELETE',
+      path: `/v1/sessions/${name}`,
+      signal,
+    });
     if (error && error.code !== 'session_not_found') throw error;
     return !error;
   }
@@ -161,7 +165,7 @@ export class Requests {
 
   async #operate(path: string, body: AcquireBody, signal: CallOptions['signal']): Promise<Reply> {
     qualify(this.#core, sendable(body));
-    return named(await this.#core.call({ method: 'POST', path, body }, signal), body);
+    return named(await this.#core.transport.call({ method: 'POST', path, body, signal }), body);
   }
 
   async #read<T>(path: string, query: Record<string, string>, signal: CallOptions['signal']): Promise<T> {

@@ -18,7 +18,10 @@ export interface Call {
   readonly grace?: number;
   /** The time without a response after which the next node gets the same request, in ms. */
   readonly hedge?: number;
-  /** The time in ms after which the whole call fails with `unreachable`. Default: no limit. */
+  /**
+   * The time in ms after which the whole call fails with `unreachable`. Default: no limit. Only calls
+   * with a timeout, which release locks and close sessions, run while the client is closing.
+   */
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */
   readonly once?: boolean;

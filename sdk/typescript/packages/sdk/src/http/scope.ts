@@ -1,3 +1,6 @@
+import { monotonic } from '../clock.js';
+import { unanswered } from './exchange.js';
+
 /** The longest delay that `setTimeout` supports, in ms. */
 const TIMER_MAX = 2 ** 31 - 1;
 
@@ -8,8 +11,15 @@ const TIMER_MAX = 2 ** 31 - 1;
 export class Scope {
   /** The requests in progress, which end with the call. */
   readonly attempts = new Set<{ stop(): void }>();
+  /** The monotonic time in ms at which the call times out, or Infinity. */
+  readonly expires: number;
   #aborted: { readonly reason: unknown } | undefined;
   #poll: (() => void) | undefined;
+
+  /** Creates the scope of a call that is aborted with `unreachable` after `timeout` ms. */
+  constructor(timeout?: number) {
+    this.expires = timeout ? monotonic() + timeout : Infinity;
+  }
 
   /** Makes a pending {@link until} evaluate its condition again. */
   readonly wake = (): void => {
@@ -34,7 +44,14 @@ export class Scope {
         this.#poll = undefined;
         resolve();
       };
-      const timer = ms < Infinity ? setTimeout(finish, Math.min(ms, TIMER_MAX)) : undefined;
+      const expire = () => {
+        this.abort(unanswered());
+      };
+      // One timer serves both limits.
+      const rest = Math.max(0, this.expires - monotonic());
+      const delay = Math.min(ms, rest);
+      const timer =
+        delay < Infinity ? setTimeout(ms < rest ? finish : expire, Math.min(delay, TIMER_MAX)) : undefined;
       this.#poll = () => {
         if (this.#aborted ?? ready?.()) finish();
       };

@@ -1,9 +1,9 @@
 import { monotonic } from '../clock.js';
-import { errorOf } from '../errors.js';
+import { type EvermindError, errorOf } from '../errors.js';
 import { onAbort, throwIfAborted } from '../timers.js';
 import type { Call, Retry } from './call.js';
 import { Endpoints } from './endpoints.js';
-import { type Fetch, type Reply, unanswered } from './exchange.js';
+import { type Fetch, type Reply } from './exchange.js';
 import { type Route, failover } from './failover.js';
 import { overFetch } from './fetch.js';
 import { native } from './native.js';
@@ -39,6 +39,7 @@ export class Transport {
   /** The calls in progress. */
   readonly #scopes = new Set<Scope>();
   #moved = -Infinity;
+  #closing = false;
   #closed = false;
 
   /** @throws TypeError for an endpoint or a `fetch` that cannot be used. */
@@ -63,34 +64,31 @@ export class Transport {
    *
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
-  async call(call: Call): Promise<Reply> {
-    const { signal, timeout } = call;
-    throwIfAborted(signal);
-    if (this.#closed) throw closed();
-    if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
-      throw new TypeError('this runtime has no global fetch: set the option `fetch`');
-    }
-    this.#nearest?.measure(this.#route.endpoints, this.#route.send);
-    const scope = new Scope();
-    this.#scopes.add(scope);
-    const unlisten =
-      signal &&
-      onAbort(signal, () => {
-        scope.abort(signal.reason ?? new DOMException('This operation was aborted', 'AbortError'));
-      });
-    const timer =
-      timeout &&
-      setTimeout(() => {
-        scope.abort(unanswered());
-      }, timeout);
-    try {
+  call(call: Call): Promise<Reply> {
+    return this.#scoped(call, (scope) => {
+      if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
+        throw new TypeError('this runtime has no global fetch: set the option `fetch`');
+      }
+      this.#nearest?.measure(this.#route.endpoints, this.#route.send);
       const waitsForLock = call.window && call.method === 'POST';
-      return await (waitsForLock ? runWaiting(call, scope, this.#tenant, this.#run) : this.#run(call, scope));
-    } finally {
-      clearTimeout(timer);
-      unlisten?.();
-      this.#scopes.delete(scope);
-    }
+      return waitsForLock ? runWaiting(call, scope, this.#tenant, this.#run) : this.#run(call, scope);
+    });
+  }
+
+  /** Resolves after `ms`, or as soon as `signal` is aborted or the client is closing. */
+  pause(ms: number, signal: Call['signal']): Promise<void> {
+    return this.#scoped({ signal }, (scope) => scope.until(ms));
+  }
+
+  /** True once {@link close} has been called. */
+  get isClosing(): boolean {
+    return this.#closing;
+  }
+
+  /** Throws if `signal` is aborted or the client is closing. */
+  throwIfEnded(signal: Call['signal']): void {
+    throwIfAborted(signal);
+    if (this.#closing) throw closed();
   }
 
   /**
@@ -103,11 +101,36 @@ export class Transport {
     this.#route.endpoints.leave(this.#route.endpoints.current);
   }
 
-  /** Rejects all calls in progress and all later calls with the code `client_closed`. */
-  close(): void {
-    this.#closed = true;
+  /**
+   * Rejects all calls in progress and all later calls with the code `client_closed`. Calls with a
+   * timeout still run until `drain` has finished, which gets the error of the rejected calls.
+   */
+  async close(drain: (reason: EvermindError) => Promise<unknown>): Promise<void> {
+    const reason = closed();
+    this.#closing = true;
     this.#nearest?.stop();
-    for (const scope of this.#scopes) scope.abort(closed());
+    for (const scope of this.#scopes) if (scope.expires === Infinity) scope.abort(reason);
+    await drain(reason);
+    this.#closed = true;
+    for (const scope of this.#scopes) scope.abort(reason);
+  }
+
+  /** Runs `task` in a scope that is aborted by the signal, by the timeout, and by closing. */
+  async #scoped<T>({ signal, timeout }: Partial<Call>, task: (scope: Scope) => Promise<T>): Promise<T> {
+    if (!timeout || this.#closed) this.throwIfEnded(signal);
+    const scope = new Scope(timeout);
+    this.#scopes.add(scope);
+    const unlisten =
+      signal &&
+      onAbort(signal, () => {
+        scope.abort(signal.reason ?? new DOMException('This operation was aborted', 'AbortError'));
+      });
+    try {
+      return await task(scope);
+    } finally {
+      unlisten?.();
+      this.#scopes.delete(scope);
+    }
   }
 
   readonly #run = async (call: Call, scope: Scope): Promise<Reply> => {
@@ -123,6 +146,6 @@ export class Transport {
   };
 }
 
-function closed(): Error {
-  return errorOf('the client is closed', { code: 'client_closed' });
+function closed(): EvermindError {
+  return errorOf('the client was closed', { code: 'client_closed' });
 }
