@@ -12,7 +12,8 @@ export function invalid(message: string): InvalidRequestError {
  * server treats as missing.
  */
 export function sendable<T extends object>(body: T): T {
-  for (const [name, value] of Object.entries(body)) {
+  for (const name in body) {
+    const value = body[name];
     if ((typeof value === 'number' && !Number.isFinite(value)) || typeof value === 'bigint') {
       throw invalid(`${name} must be a whole number, not ${value}`);
     }

@@ -4,7 +4,7 @@ import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from '
 import { type Reply, unanswered } from './http/exchange.js';
 import type { Affinity } from './http/operations.js';
 import type { Transport } from './http/transport.js';
-import { follow } from './timers.js';
+import { onAbort } from './timers.js';
 
 /** The longest `after` of a release that the server allows, in ms. */
 const AFTER_MAX = 86_400_000;
@@ -70,7 +70,7 @@ export abstract class Grant implements HeldLock {
   readonly #terms: Terms;
   readonly #session: AbortSignal | undefined;
   readonly #routine = new AbortController();
-  readonly #unfollow: () => void;
+  readonly #unfollow: (() => void) | null | undefined;
   #lost: LockLostError | undefined;
   #released: Promise<boolean> | undefined;
 
@@ -84,7 +84,12 @@ export abstract class Grant implements HeldLock {
     this.fenceFrom = fenceFrom ?? (config.limit ? 0 : fencingToken);
     this.#terms = terms;
     this.#session = session;
-    this.#unfollow = follow(this.#routine, terms.signal);
+    const { signal } = terms;
+    this.#unfollow =
+      signal &&
+      onAbort(signal, () => {
+        this.#routine.abort(signal.reason);
+      });
   }
 
   get signal(): AbortSignal {
@@ -155,7 +160,7 @@ export abstract class Grant implements HeldLock {
 
   #finish(): void {
     this.stop();
-    this.#unfollow();
+    this.#unfollow?.();
     this.#terms.over(this);
   }
 }

@@ -17,17 +17,6 @@ export function throwIfAborted(signal: AbortSignal | null | undefined): void {
   if (signal?.aborted) throw signal.reason ?? new DOMException('This operation was aborted', 'AbortError');
 }
 
-/**
- * Aborts `controller` when `signal` is aborted, with the same reason. Returns a function that cancels this.
- * For runtimes without `AbortSignal.any`.
- */
-export function follow(controller: AbortController, signal: AbortSignal | null | undefined): () => void {
-  if (signal == null) return () => undefined;
-  return onAbort(signal, () => {
-    controller.abort(signal.reason);
-  });
-}
-
 /** The abort callbacks that are registered for each signal. */
 const tasks = new WeakMap<AbortSignal, Set<() => void>>();
 
