@@ -1,6 +1,6 @@
 import { onTestFinished, vi } from 'vitest';
 
-import { Evermind, type EvermindOptions, type Trouble } from '@evermind-sh/sdk';
+import { Evermind, type EvermindOptions, type Fetch, type Trouble } from '@evermind-sh/sdk';
 
 /** A request to a faked cluster. `fields` is the JSON body, or the query. */
 export interface Asked {
@@ -13,7 +13,15 @@ export interface Asked {
 /** A JSON body, whose `status` is the HTTP status, or `hang` for no response. */
 export type Faked = Record<string, unknown> | 'hang';
 
-/** Creates a client of a faked cluster, and fakes the clocks for the rest of the test. */
+/** Wraps the `fetch` of a faked node, so that it refuses batches as an older node does. */
+export function withoutBatches(fetch: Fetch): Fetch {
+  return (url, init) =>
+    url.endsWith('/v1/batch')
+      ? Promise.resolve(Response.json({ code: 'not_found' }, { status: 404 }))
+      : fetch(url, init);
+}
+
+/** Creates a client of a faked cluster without batches, and fakes the clocks for the rest of the test. */
 export function faked(answer: (asked: Asked) => Faked | Promise<Faked>, options?: EvermindOptions) {
   vi.useFakeTimers();
   onTestFinished(() => {
@@ -24,18 +32,20 @@ export function faked(answer: (asked: Asked) => Faked | Promise<Faked>, options?
   const evermind = new Evermind({
     apiKey: 'evk_test',
     onTrouble: (trouble) => troubles.push(trouble),
-    fetch: (url, { body, headers, signal }) =>
-      new Promise((resolve, reject) => {
-        signal.addEventListener('abort', () => {
-          reject(new Error('stopped'));
-        });
-        const { host, pathname: path, searchParams } = new URL(url);
-        const fields = (body ? JSON.parse(body) : Object.fromEntries(searchParams)) as Asked['fields'];
-        seen.push({ host, path, fields, headers });
-        Promise.resolve(answer({ host, path, fields, headers })).then((json) => {
-          if (json !== 'hang') resolve(Response.json(json, { status: Number(json['status'] ?? 200) }));
-        }, reject);
-      }),
+    fetch: withoutBatches(
+      (url, { body, headers, signal }) =>
+        new Promise((resolve, reject) => {
+          signal.addEventListener('abort', () => {
+            reject(new Error('stopped'));
+          });
+          const { host, pathname: path, searchParams } = new URL(url);
+          const fields = (body ? JSON.parse(body) : Object.fromEntries(searchParams)) as Asked['fields'];
+          seen.push({ host, path, fields, headers });
+          Promise.resolve(answer({ host, path, fields, headers })).then((json) => {
+            if (json !== 'hang') resolve(Response.json(json, { status: Number(json['status'] ?? 200) }));
+          }, reject);
+        }),
+    ),
     ...options,
   });
   /** Returns the fields of the requests to `path`. */

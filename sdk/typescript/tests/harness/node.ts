@@ -23,7 +23,7 @@ export type Answer = Spoken | 'cut' | 'hang';
 
 /**
  * A node with scripted responses, only for cases that a real node cannot produce on demand: lost responses,
- * 429, 504, a proxy's page.
+ * 429, 504, a proxy's page. It refuses batches as an older node does, and does not record them.
  */
 export async function scripted(
   script: (seen: Seen, nth: number) => Answer | Promise<Answer>,
@@ -31,6 +31,10 @@ export async function scripted(
   const seen: Seen[] = [];
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const { method = '', url = '', headers } = request;
+    if (url === '/v1/batch') {
+      response.writeHead(404).end();
+      return;
+    }
     const note = { method, path: url, headers, body: await text(request) };
     seen.push(note);
     const answer = await script(note, seen.length);

@@ -2,6 +2,8 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 
 import { Evermind, type Fetch } from '@evermind-sh/sdk';
 
+import { withoutBatches } from '../harness/faked.ts';
+
 const HOUR = 3_600_000;
 
 /** Returns true if an `Evermind-Operation` header reports `sequence` as finished. */
@@ -59,7 +61,7 @@ function queue(windowMax: number) {
         reject(new Error('aborted'));
       });
     });
-  return { fetch, seen, waits };
+  return { fetch: withoutBatches(fetch), seen, waits };
 }
 
 beforeEach(() => {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { Evermind, type Fetch } from '@evermind-sh/sdk';
 
 import { Slots } from '../../packages/sdk/src/http/slots.ts';
+import { withoutBatches } from '../harness/faked.ts';
 
 // In Bun the SDK has 80 wait slots instead of 1,000, so fewer calls exhaust them.
 vi.hoisted(() => vi.stubGlobal('Bun', {}));
@@ -73,7 +74,7 @@ describe('while the calls in all slots wait for different locks', () => {
   beforeEach(async () => {
     vi.useFakeTimers();
     [held, sent, stops] = [new Set(['held']), [], []];
-    evermind = new Evermind({ apiKey: 'evk_test', endpoint: 'http://a', fetch });
+    evermind = new Evermind({ apiKey: 'evk_test', endpoint: 'http://a', fetch: withoutBatches(fetch) });
     for (let nth = 0; nth < 80; nth++) acquire(`other/${nth}`, { wait: Infinity });
     await vi.advanceTimersByTimeAsync(0);
   });

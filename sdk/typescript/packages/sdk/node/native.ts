@@ -3,7 +3,7 @@ import http from 'node:http';
 import https from 'node:https';
 import { urlToHttpOptions } from 'node:url';
 
-import type { Send } from '../src/http/exchange.js';
+import type { Send, Sender } from '../src/http/exchange.js';
 
 /** The largest response body in bytes. A larger body is discarded. */
 const RESPONSE_MAX = 8 * 1024 * 1024;
@@ -17,6 +17,9 @@ const IDLE_MAX = 4_000;
 const POOL = { keepAlive: true, timeout: IDLE_MAX };
 const PLAIN = { client: http, agent: new http.Agent(POOL) };
 const SECURE = { client: https, agent: new https.Agent(POOL) };
+
+/** Bound early, so that the fake timers of an application's tests do not hold requests back. */
+const defer = setImmediate;
 
 function parse(base: string) {
   const url = new URL(base);
@@ -35,9 +38,9 @@ function redirectOf({ statusCode = 0, headers: { location } }: http.IncomingMess
  * Creates a sender that uses `node:http` and `node:https`. It follows no redirect, and repeats no
  * request: after a reset on a reused connection, the request may have taken effect.
  */
-export function native(): Send {
+export function native(): Sender {
   const targets = new Map<string, ReturnType<typeof parse>>();
-  return ({ base, path, method, headers, body, once }, done) => {
+  const send: Send = ({ base, path, method, headers, body, once }, done) => {
     let target = targets.get(base);
     if (!target) targets.set(base, (target = parse(base)));
     const { client, agent, hostname, port, prefix } = target;
@@ -85,4 +88,5 @@ export function native(): Send {
       request.destroy();
     };
   };
+  return { send, defer };
 }

@@ -68,6 +68,9 @@ export async function acquire(
   // With the acquire's client id, the release settles the acquire. A delayed copy of the acquire can
   // then not be granted after the release.
   const affinity: Affinity = {};
+  // The client cannot tell if the caller's uuid held the lock before, and so cannot release it after an
+  // abort. The server can, if the connection closes.
+  const alone = !ours && signal != null;
   let unsure = true;
   core.busy += 1;
   try {
@@ -78,6 +81,7 @@ export async function acquire(
       window,
       windowMax,
       affinity,
+      alone,
       signal,
     });
     if (!reply.error && !isGrant(reply)) throw notUnderstood();

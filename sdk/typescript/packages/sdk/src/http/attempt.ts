@@ -1,4 +1,4 @@
-import { moment } from '../clock.js';
+import { moment, monotonic } from '../clock.js';
 import {
   type HttpRequest,
   type HttpResponse,
@@ -17,16 +17,12 @@ export class Attempt {
   /** Undefined while the request is in progress, and after {@link stop}. */
   outcome: Outcome | undefined;
   readonly #scope: Scope;
-  readonly #timer: ReturnType<typeof setTimeout>;
+  #timer: ReturnType<typeof setTimeout> | undefined;
   #cancel: (() => void) | undefined;
 
-  /** Sends the request, and gives up after `limit` ms. */
-  constructor(send: Send, request: HttpRequest, limit: number, scope: Scope) {
+  constructor(send: Send, request: HttpRequest, scope: Scope) {
     this.#scope = scope;
     scope.attempts.add(this);
-    this.#timer = setTimeout(() => {
-      this.#settle({ error: unanswered(), broken: false });
-    }, limit);
     const done = (response: HttpResponse | undefined, cause?: unknown) => {
       if (!scope.attempts.has(this)) return;
       this.#cancel = undefined;
@@ -37,11 +33,18 @@ export class Attempt {
           : { error: unreachable(request.base, cause), broken: true },
       );
     };
-    try {
-      this.#cancel = send(request, done);
-    } catch (cause) {
-      done(undefined, cause);
-    }
+    this.#cancel = send(request, done);
+  }
+
+  /** Gives up `limit` ms after the request was sent, if it is still in progress. */
+  expireAfter(limit: number): void {
+    if (!this.#scope.attempts.has(this)) return;
+    this.#timer ??= setTimeout(
+      () => {
+        this.#settle({ error: unanswered(), broken: false });
+      },
+      Math.max(0, this.sent.monotonic + limit - monotonic()),
+    );
   }
 
   /** Cancels the request, if it is still in progress. */

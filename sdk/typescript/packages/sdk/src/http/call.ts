@@ -25,6 +25,8 @@ export interface Call {
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */
   readonly once?: boolean;
+  /** True to never send the call in a batch, so that cancelling it closes its connection. */
+  readonly alone?: boolean | undefined;
   /** Shared with an earlier call, which this call then settles if it was given up. */
   readonly affinity?: Affinity | undefined;
   readonly signal?: AbortSignal | null | undefined;

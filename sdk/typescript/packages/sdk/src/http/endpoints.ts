@@ -26,14 +26,14 @@ export class Endpoints {
     return this.#bases.length;
   }
 
-  /** Returns the URL of `path` at an endpoint. */
-  url(endpoint: number, path: string): string {
-    return `${this.#bases[endpoint % this.#bases.length] ?? ''}${path}`;
+  /** The URLs of all endpoints. */
+  get urls(): readonly string[] {
+    return this.#bases;
   }
 
-  /** Returns the URL of `path` at every endpoint. */
-  urls(path: string): string[] {
-    return this.#bases.map((base) => base + path);
+  /** Returns the URL of an endpoint, without a trailing slash. */
+  url(endpoint: number): string {
+    return this.#bases[endpoint % this.count] ?? '';
   }
 
   /** Sorts the endpoints by latency, given in the order of {@link urls}, and selects the first. */

@@ -2,6 +2,9 @@ import { type Moment, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
 
+/** The status of an acquire that has to wait, and must be repeated as a single request to do so. */
+export const QUEUED = 202;
+
 /** The subset of `fetch` that the client uses. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
 
@@ -38,26 +41,36 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
+  /** True if the request must not be part of a batch. */
+  readonly alone?: boolean | undefined;
+  /** Called before a single request is sent. If it returns false, the response is {@link QUEUED}. */
+  readonly claimSlot?: (() => boolean) | undefined;
 }
 
 /** A complete response, before its body is parsed. */
 export interface HttpResponse {
   readonly status: number;
   readonly text: string;
+  /** The parsed body of an operation in a batch, which replaces `text`. */
+  readonly json?: Record<string, unknown> | undefined;
   /** Returns the value of a header, whose name is in lower case. */
   readonly header: (name: string) => string | null | undefined;
   /** The origin to which the request was redirected, if any. */
   readonly redirect: string | undefined;
 }
 
-/**
- * Sends a request once, and later calls `done` with the response or the cause of the failure. Only
- * the first call of `done` counts. Returns a function that cancels the request.
- */
-export type Send = (
-  request: HttpRequest,
-  done: (response: HttpResponse | undefined, cause?: unknown) => void,
-) => () => void;
+/** Takes the response to a request, or the cause of its failure. Only the first call counts. */
+export type Done = (response: HttpResponse | undefined, cause?: unknown) => void;
+
+/** Sends a request once, and calls `done` with its outcome. Returns a function that cancels it. */
+export type Send = (request: HttpRequest, done: Done) => () => void;
+
+/** The way in which a runtime sends requests. */
+export interface Sender {
+  readonly send: Send;
+  /** Runs `task` at the end of this turn of the event loop, without a timer. */
+  readonly defer: (task: () => void) => unknown;
+}
 
 /** The outcome of one attempt. */
 export interface Outcome {
@@ -97,6 +110,11 @@ export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
   return names.every((name) => Number.isFinite(numbers[name]));
 }
 
+/** Returns true if an acquire has to wait. See {@link QUEUED}. */
+export function isQueued({ body }: Reply): boolean {
+  return (body as { queued?: unknown } | undefined)?.queued === true;
+}
+
 /** Creates the error for a successful response that lacks the expected fields. */
 export function notUnderstood(): EvermindError {
   return errorOf('the response is not from an Evermind node', { code: 'not_understood' });
@@ -125,7 +143,7 @@ export function read(url: string, response: HttpResponse, sent: Moment): Reply {
   const { text, redirect } = response;
   const success = response.status >= 200 && response.status < 300;
   const received = moment();
-  const body = parse(text);
+  const body = response.json ?? parse(text);
   const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
   const ok = success && !problem;
   const understood = body !== undefined || response.status === 204;
@@ -150,7 +168,8 @@ export function read(url: string, response: HttpResponse, sent: Moment): Reply {
   return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
 }
 
-function parse(text: string): Record<string, unknown> | undefined {
+/** Parses a JSON object or array, or returns undefined. */
+export function parse(text: string): Record<string, unknown> | undefined {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;

@@ -4,7 +4,7 @@ import { later } from '../timers.js';
 import { Attempt } from './attempt.js';
 import type { Call, Retry } from './call.js';
 import type { Endpoints } from './endpoints.js';
-import { type Reply, type Send, isTemporary, unanswered, wasNeverSent } from './exchange.js';
+import { type Reply, type Send, isQueued, isTemporary, unanswered, wasNeverSent } from './exchange.js';
 import type { Operation } from './operations.js';
 import { RetrySchedule } from './retry.js';
 import type { Scope } from './scope.js';
@@ -34,7 +34,7 @@ const SETBACK = 40_000;
 /** The time in ms for which a replaced request of a wait stays open. */
 const HANDOVER = 1_000;
 
-const JSON_TYPE = { 'Content-Type': 'application/json' };
+export const JSON_TYPE = { 'Content-Type': 'application/json' };
 
 /** The settings that all calls of a client share. */
 export interface Route {
@@ -49,14 +49,21 @@ interface Try {
   readonly attempt: Attempt;
   readonly endpoint: number;
   readonly part: Part | undefined;
+  /** True if the request could not be part of a batch. */
+  readonly alone: boolean | undefined;
 }
 
-/** Sends the attempts of a call until one has a final response. See `Transport.call`. */
+/**
+ * Sends the attempts of a call until one has a final response. See `Transport.call`. An acquire
+ * that can wait has `claim`, which returns true if it has a wait slot. If it needs a slot and gets
+ * none, its response is `queued`.
+ */
 export async function failover(
   route: Route,
   call: Call,
   operation: Operation | undefined,
   scope: Scope,
+  claim?: () => boolean,
 ): Promise<Reply> {
   const { endpoints } = route;
   const { window = 0, windowMax, grace = GRACE, hedge = HEDGE } = call;
@@ -85,6 +92,9 @@ export async function failover(
   // A 410 from a node that no longer has the requested events.
   let gone: Reply | undefined;
   let part: Part | undefined;
+  let { alone } = call;
+  // After a single request, which may be waiting, all requests of the call are single requests.
+  const claimSlot = () => (alone = claim?.() ?? true);
   for (let hedges = 0; ;) {
     if (windowMax && (!part || isDue(part))) {
       part = nextPart(start + window, windowMax);
@@ -93,21 +103,37 @@ export async function failover(
     }
     scope.throwIfAborted();
     tries += 1;
-    const base = endpoints.url(endpoint, '');
-    const headers = { ...route.headers, ...type, ...operation?.headers() };
-    const attempt = new Attempt(route.send, { base, path, method, headers, body, once }, limit, scope);
-    const newer: Try = { attempt, endpoint, part };
+    const base = endpoints.url(endpoint);
+    // Several spreads in one object would take 8 % of the CPU time of a batched call.
+    const headers = Object.assign(operation?.headers() ?? {}, route.headers, type);
+    const attempt = new Attempt(
+      route.send,
+      { base, path, method, headers, body, once, alone, claimSlot },
+      scope,
+    );
+    const newer: Try = { attempt, endpoint, part, alone };
     let patience = overlaps && window + grace > SLICE ? overlapAfter : Infinity;
     if (hedged && (hedges === 0 || monotonic() - start >= window)) {
       patience = Math.min(patience, hedge * 2 ** hedges);
     }
-    await scope.until(patience, () => firstOf(newer, older) !== undefined);
+    // Most attempts are answered before their patience ends, and so need only one timer.
+    if (patience >= limit) attempt.expireAfter(limit);
+    await scope.until(patience < limit ? patience : Infinity, () => firstOf(newer, older) !== undefined);
+    attempt.expireAfter(limit);
     scope.throwIfAborted();
     const first = firstOf(newer, older);
     // The wait goes on with its next part, which is due.
     if (first && isLapse(first)) continue;
     const outcome = first?.attempt.outcome;
     const { reply, error, broken = false } = outcome ?? {};
+    if (first && reply && isQueued(reply)) {
+      if (first.alone || !claimSlot()) return reply;
+      // The node keeps the queue position until the acquire is repeated there as a single request.
+      endpoint = first.endpoint;
+      older = first === newer ? undefined : newer;
+      retries.waited();
+      continue;
+    }
     // This request had no effect, but an earlier attempt may have.
     const stale = error?.code === 'operation_stale';
     const expired = stale || error?.code === 'client_expired';

@@ -27,7 +27,7 @@ export class Nearest {
     const now = monotonic();
     if (now - this.#measured < MEASURE_EVERY) return;
     this.#measured = now;
-    const distances = endpoints.urls('').map((base) => this.#distance(base, send));
+    const distances = endpoints.urls.map((base) => this.#distance(base, send));
     void Promise.all(distances).then((all) => {
       endpoints.sort(all);
     });

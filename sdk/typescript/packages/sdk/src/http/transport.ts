@@ -1,10 +1,11 @@
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
 import { onAbort, throwIfAborted } from '../timers.js';
+import { Batcher } from './batch.js';
 import type { Call, Retry } from './call.js';
 import { Endpoints } from './endpoints.js';
 import { type Fetch, type Reply } from './exchange.js';
-import { type Route, failover } from './failover.js';
+import { JSON_TYPE, type Route, failover } from './failover.js';
 import { overFetch } from './fetch.js';
 import { native } from './native.js';
 import { Nearest } from './nearest.js';
@@ -46,7 +47,8 @@ export class Transport {
   constructor({ endpoint, headers = {}, fetch, region, onRetry }: TransportOptions) {
     const endpoints = new Endpoints(endpoint ?? undefined);
     if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
-    const send = !fetch && native ? native() : overFetch(fetch);
+    const sender = !fetch && native ? native() : overFetch(fetch);
+    const { send } = new Batcher(sender, { ...headers, ...JSON_TYPE });
     this.#route = { endpoints, headers, send, onRetry };
     this.#tenant = JSON.stringify([endpoint, headers]);
     this.#needsGlobalFetch = !fetch && !native;
@@ -133,12 +135,12 @@ export class Transport {
     }
   }
 
-  readonly #run = async (call: Call, scope: Scope): Promise<Reply> => {
+  readonly #run = async (call: Call, scope: Scope, claim?: () => boolean): Promise<Reply> => {
     const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path)
       ? new Operation(this.#counters, call.windowMax ? 2 : 1, call.affinity)
       : undefined;
     try {
-      return await failover(this.#route, call, operation, scope);
+      return await failover(this.#route, call, operation, scope, claim);
     } finally {
       operation?.end();
       scope.end();

@@ -1,6 +1,6 @@
 import { monotonic } from '../clock.js';
 import type { Call } from './call.js';
-import type { Reply } from './exchange.js';
+import { type Reply, isQueued } from './exchange.js';
 import type { Scope } from './scope.js';
 import { type Slot, Slots, isFirst } from './slots.js';
 
@@ -15,17 +15,23 @@ const polls = new Slots(IS_BUN ? 8 : 128);
 const POLL_FIRST = 50;
 const POLL_MAX = 30_000;
 
-/** Sends a call with retries. */
-type Run = (call: Call, scope: Scope) => Promise<Reply>;
+/** Sends a call with retries. See `failover`. */
+type Run = (call: Call, scope: Scope, claim?: () => boolean) => Promise<Reply>;
 
-/** Runs an acquire that can wait, within the limits on open requests. `tenant` qualifies its keys. */
+/**
+ * Runs an acquire that can wait, within the limits on open requests. `tenant` qualifies its keys.
+ * A batch never waits, so the call claims a slot only for a single request.
+ */
 export async function runWaiting(call: Call, scope: Scope, tenant: string, run: Run): Promise<Reply> {
   const { key, keys } = (call.body ?? {}) as { key?: unknown; keys?: unknown };
-  const slot = waits.claim(tenant + String(keys ?? key), scope.wake);
+  const end = monotonic() + (call.window ?? 0);
+  let slot: Slot | undefined;
+  const claim = () => (slot ??= waits.claim(tenant + String(keys ?? key), scope.wake)).granted;
   try {
-    return await (slot.granted ? run(call, scope) : acquireWithoutSlot(call, scope, slot, run));
+    const reply = await run(call, scope, claim);
+    return slot && isQueued(reply) ? await acquireWithoutSlot(call, scope, slot, end, run) : reply;
   } finally {
-    waits.leave(slot);
+    if (slot) waits.leave(slot);
   }
 }
 
@@ -33,13 +39,19 @@ export async function runWaiting(call: Call, scope: Scope, tenant: string, run: 
  * Acquires a lock while the slots are in use. Their users may be waiting for a lock that this
  * caller holds, so the call must make progress without a slot:
  *
- * 1. It tries once without waiting, which is enough for a free lock.
+ * 1. It tries once without waiting, which is enough for a free lock. That also settles an
+ *    operation that a batch has queued, or finds its grant.
  * 2. It waits in the client. If no call waits for this lock at the server, the first one polls.
- * 3. With a slot, it waits at the server for the rest of its window. If the window ends first, it
- *    returns the last refusal.
+ * 3. With a slot, it waits at the server for the rest of its window. If the window ends first (at
+ *    the monotonic time `end`), it returns the last refusal.
  */
-async function acquireWithoutSlot(call: Call, scope: Scope, slot: Slot, run: Run): Promise<Reply> {
-  const end = monotonic() + (call.window ?? 0);
+async function acquireWithoutSlot(
+  call: Call,
+  scope: Scope,
+  slot: Slot,
+  end: number,
+  run: Run,
+): Promise<Reply> {
   const rest = () => Math.max(0, end - monotonic());
   const isGranted = () => slot.granted;
   let refusal: Reply | undefined;
@@ -65,5 +77,5 @@ async function acquireWithoutSlot(call: Call, scope: Scope, slot: Slot, run: Run
     scope.throwIfAborted();
   }
   const body = { ...call.body, retryJitter: undefined };
-  return run({ ...call, body, window: rest(), windowMax: call.windowMax ?? Infinity }, scope);
+  return run({ ...call, body, alone: true, window: rest(), windowMax: call.windowMax ?? Infinity }, scope);
 }
