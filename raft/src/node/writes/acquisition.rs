@@ -13,7 +13,7 @@ use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Outcome};
 use openraft::base::BoxFuture;
 
-use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN};
+use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
 use super::lanes::{Gate, Permit};
 use super::operation_handle::OperationHandle;
 use super::operations::Answer;
@@ -163,7 +163,7 @@ impl Acquisition {
             let answer = operation.decision().await;
             // A resume without effect keeps the earlier outcome of the wait. Its own error,
             // "nothing was done", would be false for the wait.
-            if operation.had_no_effect(&answer)
+            if (operation.had_no_effect(&answer) || hides_unknown(&answer, before.as_ref()))
                 && let Some(before) = before.take()
             {
                 break before;

@@ -205,13 +205,13 @@ impl OperationTracker {
     fn resolve_unconfirmed(&self, applied: u64) {
         let unconfirmed = self.lock().take_unconfirmed();
         for (attachment, key) in unconfirmed {
-            let (state, allowed) = self.table.read(|table| {
+            let (state, is_allowed) = self.table.read(|table| {
                 let state = table.attachment(
                     attachment.operation,
                     &attachment.resource,
                     &attachment.holder,
                 );
-                (state, table.check_key(key))
+                (state, table.check_key(key).is_ok())
             });
             let answer = match state {
                 AttachmentState::Waiting => continue,
@@ -220,19 +220,15 @@ impl OperationTracker {
                     self.submit_internal(Action::Reattach(attachment));
                     continue;
                 }
-                // Revoking the key cancelled the wait. The lock may have been granted unnoticed
-                // before that, so abandon it too.
-                _ if allowed.is_err() => {
-                    self.submit_internal(Action::Abandon(attachment.clone()));
-                    Ok(Decision {
-                        log_index: applied,
-                        outcome: allowed.map_or_else(Outcome::Refused, |()| Outcome::Stale),
-                    })
-                }
-                AttachmentState::Holds(granted) => Ok(Decision {
+                AttachmentState::Holds(granted) if is_allowed => Ok(Decision {
                     log_index: applied,
                     outcome: Outcome::Granted(granted),
                 }),
+                // The API key was revoked after the grant, so the client could not release it.
+                AttachmentState::Holds(_) => {
+                    self.submit_internal(Action::Abandon(attachment.clone()));
+                    Err(NodeError::Unknown)
+                }
                 // The wait was dropped, or its grant was released or has expired. The acquisition
                 // resumes if its idempotency key can tell which.
                 AttachmentState::Gone => Err(NodeError::Unknown),

@@ -206,11 +206,6 @@ fn is_present(number: usize, record: &Record, replay: &mut Replay<'_>) -> bool {
                         && *expires_in_ms <= held.expires_ms - replay.model.now_ms()
                 })
             }
-            Reply::Refused { code, .. } => match replay.model.identity_of(logged.caller) {
-                Err(Refusal::Unauthorized | Refusal::KeyExpired) => code == "unauthorized",
-                Err(_) => code == "licence_inactive",
-                Ok(_) => false,
-            },
             _ => false,
         }
     };

@@ -80,3 +80,19 @@ impl Resumable {
         Some((resume, rest))
     }
 }
+
+/// Returns `true` if a wait had an unknown outcome (`before`), and its resubmission was refused
+/// because of its API key (`answer`). The API key is checked before the idempotency key, so this
+/// refusal does not tell whether the wait was granted.
+pub(super) fn hides_unknown(answer: &Answer, before: Option<&Answer>) -> bool {
+    let is_key_refused = matches!(
+        answer,
+        Ok(Decision {
+            outcome: Outcome::Refused(
+                Refusal::Unauthorized | Refusal::LicenceInactive | Refusal::KeyExpired
+            ),
+            ..
+        })
+    );
+    is_key_refused && matches!(before, Some(Err(NodeError::Unknown)))
+}

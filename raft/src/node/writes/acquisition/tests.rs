@@ -140,6 +140,30 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
+    let (state, _queue) = testing::state();
+    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
+    let decide = |sequence, decision: &Decision| {
+        let mut operations = state.operations.lock();
+        operations.send(sequence, LEADER, state.clock.since_boot());
+        operations.decided(id(sequence), decision, &mut FollowUps::default());
+    };
+    decide(1, &queued());
+    // The snapshot has neither the wait nor its API key. It may cover a grant that has expired.
+    state.operations.table_replaced(9);
+    let refuse_resume = async {
+        while !state.operations.lock().has_open() {
+            tokio::task::yield_now().await;
+        }
+        let outcome = Outcome::Refused(Refusal::Unauthorized);
+        let log_index = 10;
+        decide(2, &Decision { log_index, outcome });
+    };
+    let (answer, ()) = tokio::join!(acquisition.decision(), refuse_resume);
+    assert_eq!(answer, Err(NodeError::Unknown));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let (state, _queue) = testing::state();
     let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
