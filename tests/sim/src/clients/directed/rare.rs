@@ -64,6 +64,18 @@ impl Caller {
 /// If a response differs from the specification.
 pub async fn refusals(clients: Clients) {
     sleep_ms(BOOTSTRAPPED_MS).await;
+    // A spare node starts only now, and requests go to any node.
+    let probe = Caller::new(&clients, IDENTITY, "none");
+    for node in clients.net.nodes() {
+        while probe
+            .send(node, Method::GET, "/readyz", &Value::Null)
+            .await
+            .0
+            != 200
+        {
+            sleep_ms(50).await;
+        }
+    }
     let enrolled = Caller::enrol(&clients, IDENTITY).await;
     let (caller, licence_key) = enrolled.expect("a healthy cluster issues API keys");
     locks(&caller).await;
