@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::{
-    AcquireRequest, ExtendRequest, Extended, Grant, LockInfo, LocksPage, ReleaseRequest, Released,
+    AcquireRequest, BatchOp, ExtendRequest, Extended, Grant, LockInfo, LocksPage, ReleaseRequest,
+    Released,
 };
-use http::{HeaderValue, Method};
+use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -30,7 +31,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
 use crate::holder::new_uuid;
-use crate::node_pool::{NodePool, RELEASE};
+use crate::node_pool::NodePool;
 use crate::queued_acquire::QueuedAcquire;
 use crate::response::Response;
 use crate::route::Nearest;
@@ -44,7 +45,8 @@ pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;
 
 /// A client of one cluster. Its connections stay open between calls. Clones are cheap, and share
-/// the connections; any number of tasks can use one client at the same time.
+/// the connections; any number of tasks can use one client at the same time, and their calls
+/// [share requests](Client::with_batching).
 ///
 /// Every operation fails with [`Error::Refused`] if the cluster refuses it, and with
 /// [`Error::Unreachable`] or [`Error::Unavailable`] after 30 s without a usable response. The 30 s
@@ -140,7 +142,17 @@ impl Client {
     /// Uses these TLS settings for `https://` endpoints.
     #[must_use]
     pub fn with_tls(mut self, config: rustls::ClientConfig) -> Self {
-        self.nodes.transport = Arc::new(self.nodes.transport.with_tls(config));
+        self.nodes.set_tls(config);
+        self
+    }
+
+    /// Enables or disables batching (enabled by default). Concurrent acquires, extends, releases
+    /// and keep-alives then share requests, which costs the client and the cluster less CPU time.
+    /// The outcome of each call is the same either way. A lone call has its own request, and so has
+    /// an acquire whose uuid the caller chose, in [`Client::acquire`] or [`Client::adopt`].
+    #[must_use]
+    pub fn with_batching(mut self, is_enabled: bool) -> Self {
+        self.nodes.set_batching(is_enabled);
         self
     }
 
@@ -231,7 +243,7 @@ impl Client {
             extend_by_ms,
             ..ExtendRequest::default()
         };
-        self.operation("/lock/extend", &request)
+        self.operation(Call::batchable(BatchOp::Extend), &request)
             .await
             .map_err(|error| error.about(&[key]))
     }
@@ -265,7 +277,7 @@ impl Client {
             after_ms: (after_ms > 0).then_some(after_ms),
             ..ReleaseRequest::default()
         };
-        self.operation(RELEASE, &request)
+        self.operation(Call::batchable(BatchOp::Release), &request)
             .await
             .map_err(|error| error.about(&[key]))
     }
@@ -321,11 +333,10 @@ impl Client {
 
     async fn operation<T: DeserializeOwned>(
         &self,
-        path: &str,
+        call: Call,
         body: &impl Serialize,
     ) -> Result<Response<T>, Error> {
-        let call = Call::new(Method::POST, path).json(body).operation();
-        parse(self.send(call, None).await?)
+        parse(self.send(call.json(body).operation(), None).await?)
     }
 
     /// Sends a call, with retries and failover, until a node answers it or the client is closed.

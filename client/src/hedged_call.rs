@@ -1,19 +1,21 @@
 //! Sends a call with retries, failover and hedging until a node answers.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_protocol::Code;
-use tokio::task::JoinSet;
 
 use crate::attempt::{Attempt, FailedAttempt, classify};
 use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::error::{Error, Problem};
-use crate::node_pool::{NodePool, RELEASE};
+use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::{QUEUED_MIN, QueuedAcquire};
 use crate::transport::{Call, Reply, TransportError};
@@ -31,19 +33,16 @@ const CERTAINLY_QUEUED: Duration = Duration::from_secs(6);
 /// The maximum number of open requests of one renewal, if there are fewer endpoints than this.
 const RENEWALS_MAX: usize = 5;
 
-struct Finished {
-    number: u64,
-    outcome: Result<Result<Reply, TransportError>, Error>,
-}
+type Outcome = Result<Result<Reply, TransportError>, Error>;
 
-struct InFlight {
-    number: u64,
+struct InFlight<'a> {
+    outcome: Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>,
     operation: Option<Arc<Operation>>,
     endpoint: usize,
     sent: Moment,
 }
 
-impl InFlight {
+impl InFlight<'_> {
     fn age(&self, now: Moment) -> Duration {
         now.since(self.sent)
     }
@@ -68,9 +67,7 @@ pub(crate) struct HedgedCall<'a> {
     /// The deadlines for waiting in the lock's queue, if the call is an acquire.
     queued: Option<QueuedAcquire>,
     backoff: Backoff,
-    requests: JoinSet<Finished>,
-    in_flight: Vec<InFlight>,
-    sent_count: u64,
+    in_flight: Vec<InFlight<'a>>,
     /// The number of requests (retries and hedges) sent with the operation's sequence number.
     tries: u64,
     /// True if the cluster may have applied an earlier attempt and can no longer deduplicate it.
@@ -88,9 +85,7 @@ impl<'a> HedgedCall<'a> {
             call,
             queued,
             backoff: Backoff::default(),
-            requests: JoinSet::new(),
             in_flight: Vec::new(),
-            sent_count: 0,
             tries: 0,
             may_be_applied: false,
             next_at: None,
@@ -104,9 +99,11 @@ impl<'a> HedgedCall<'a> {
         self.send()?;
         loop {
             let next_at = self.next_at;
-            let finished = tokio::select! {
+            let is_waiting = !self.in_flight.is_empty();
+            let (request, outcome) = tokio::select! {
                 biased;
-                Some(finished) = self.requests.join_next() => finished,
+                finished = poll_fn(|cx| take_finished(&mut self.in_flight, cx)),
+                    if is_waiting => finished,
                 () = tokio::time::sleep(next_at.map_or(Duration::ZERO, Moment::left)),
                     if next_at.is_some() => {
                     self.send()?;
@@ -114,13 +111,6 @@ impl<'a> HedgedCall<'a> {
                 }
                 else => return Err(self.give_up()),
             };
-            let Finished { number, outcome } =
-                finished.map_err(|error| Error::Request(error.to_string()))?;
-            let Some(at) = (self.in_flight.iter()).position(|request| request.number == number)
-            else {
-                continue;
-            };
-            let request = self.in_flight.remove(at);
             match classify(outcome?, &self.nodes.endpoints()[request.endpoint]) {
                 Attempt::Fatal(error) => return Err(error),
                 Attempt::Answered(reply) => {
@@ -167,13 +157,13 @@ impl<'a> HedgedCall<'a> {
     }
 
     /// Returns `true` if the call has been given a new sequence number since `request` was sent.
-    fn is_superseded(&self, request: &InFlight) -> bool {
+    fn is_superseded(&self, request: &InFlight<'_>) -> bool {
         request.operation.as_ref().map(Arc::as_ptr) != self.call.operation.as_ref().map(Arc::as_ptr)
     }
 
     /// Handles a reply saying that the operation's deduplication record is gone. Retries with a new
     /// sequence number if the operation is safe to apply twice, and fails otherwise.
-    fn on_forgotten(&mut self, request: &InFlight, mut problem: Problem) -> Result<(), Error> {
+    fn on_forgotten(&mut self, request: &InFlight<'_>, mut problem: Problem) -> Result<(), Error> {
         let is_expired = problem.code == Code::ClientExpired;
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
             operation.expired();
@@ -186,7 +176,7 @@ impl<'a> HedgedCall<'a> {
         // A uuid acquires and releases a lock only once. Only an extension would be applied twice.
         let call = match &mut self.queued {
             Some(queued) => queued.next_call(Moment::now()),
-            None if may_be_applied && self.call.path != RELEASE => {
+            None if may_be_applied && !self.call.is_release() => {
                 problem.code = Code::OutcomeUnknown;
                 "outcome_unknown".clone_into(&mut problem.code_text);
                 return Err(Error::Refused(Box::new(problem)));
@@ -201,7 +191,7 @@ impl<'a> HedgedCall<'a> {
     /// an earlier attempt may have released it, the error is replaced with success.
     fn result(&self, mut reply: Reply, problem: &Problem) -> Reply {
         let is_gone = matches!(problem.code, Code::LockNotFound | Code::NotOwner);
-        if self.may_be_applied && self.call.path == RELEASE && is_gone {
+        if self.may_be_applied && self.call.is_release() && is_gone {
             reply.status = 200;
             reply.body = Bytes::from_static(br#"{"released":true,"message":null}"#);
         }
@@ -226,17 +216,9 @@ impl<'a> HedgedCall<'a> {
         };
         let timeout = self.nodes.response_timeout;
         let timeout = (self.queued.as_ref()).map_or(timeout, |queued| queued.timeout(now, timeout));
-        self.sent_count += 1;
         self.tries += 1;
-        let (number, call) = (self.sent_count, self.call.clone());
-        let transport = self.nodes.transport.clone();
-        let target = self.nodes.endpoints()[endpoint].clone();
-        self.requests.spawn(async move {
-            let outcome = transport.send(&target, &call, timeout).await;
-            Finished { number, outcome }
-        });
         self.in_flight.push(InFlight {
-            number,
+            outcome: Box::pin(self.nodes.send(endpoint, self.call.clone(), timeout)),
             operation: self.call.operation.clone(),
             endpoint,
             sent: now,
@@ -289,7 +271,7 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    fn on_failure(&mut self, request: &InFlight, failure: FailedAttempt) -> Result<(), Error> {
+    fn on_failure(&mut self, request: &InFlight<'_>, failure: FailedAttempt) -> Result<(), Error> {
         let now = Moment::now();
         // 1. Never retry if a key or licence may already have been created.
         if let (Some(what), true) = (self.call.creates, failure.is_uncertain) {
@@ -372,7 +354,7 @@ impl<'a> HedgedCall<'a> {
 }
 
 impl Drop for HedgedCall<'_> {
-    /// Settles the operations now, because the aborted requests are dropped only later.
+    /// Settles the operations now, because a batcher may still refer to them.
     fn drop(&mut self) {
         let earlier = self.in_flight.iter().map(|request| &request.operation);
         for operation in earlier.chain([&self.call.operation]).flatten() {
@@ -381,7 +363,20 @@ impl Drop for HedgedCall<'_> {
     }
 }
 
-fn is_queued(requests: &[InFlight], now: Moment) -> bool {
+/// Removes a request that has finished, and returns it with its outcome.
+fn take_finished<'a>(
+    requests: &mut Vec<InFlight<'a>>,
+    cx: &mut Context<'_>,
+) -> Poll<(InFlight<'a>, Outcome)> {
+    for at in 0..requests.len() {
+        if let Poll::Ready(outcome) = requests[at].outcome.as_mut().poll(cx) {
+            return Poll::Ready((requests.remove(at), outcome));
+        }
+    }
+    Poll::Pending
+}
+
+fn is_queued(requests: &[InFlight<'_>], now: Moment) -> bool {
     requests
         .iter()
         .any(|request| request.age(now) >= CERTAINLY_QUEUED)

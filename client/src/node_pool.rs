@@ -13,7 +13,8 @@ use crate::operations::{Counters, Operation, Pinned};
 use crate::resolver::Resolver;
 use crate::route::{Nearest, Route};
 use crate::tls::{Trust, tls_config};
-use crate::transport::{Call, Transport};
+use crate::transport::batcher::Batcher;
+use crate::transport::{Call, Reply, Transport, TransportError};
 
 /// The default response timeout: the server's 10 s request timeout, plus 2 s for the network. Time
 /// spent waiting for a lock is not counted.
@@ -24,7 +25,6 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 /// The time after which an unanswered release is also sent to another node. It is short, because
 /// other clients may be waiting for the lock.
 const HEDGE_RELEASE_AFTER: Duration = Duration::from_millis(400);
-pub(crate) const RELEASE: &str = "/lock/release";
 
 /// When its node is busy, the client switches to the next endpoint at most once in this interval.
 const MOVE_EVERY: Duration = Duration::from_mins(1);
@@ -39,6 +39,8 @@ pub(crate) struct NodePool {
     /// The latency prober. Set if the client prefers a region.
     pub(crate) nearest: Option<Arc<Nearest>>,
     pub(crate) transport: Arc<Transport>,
+    /// The batcher of each endpoint, or `None` if this clone sends only single requests.
+    batchers: Option<Arc<[Arc<Batcher>]>>,
     pub(crate) counters: Arc<Counters>,
     /// Set if all operations of this clone must have the same client id.
     pub(crate) pinned: Option<Arc<Pinned>>,
@@ -68,6 +70,7 @@ impl NodePool {
         Ok(Self {
             route: Route::new(endpoints.len(), first),
             nearest: None,
+            batchers: Some(batchers(&endpoints)),
             endpoints: endpoints.into(),
             transport: Arc::new(Transport::new(
                 authorization,
@@ -85,6 +88,32 @@ impl NodePool {
 
     pub(crate) fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints
+    }
+
+    pub(crate) fn set_batching(&mut self, is_enabled: bool) {
+        let shared = self.batchers.take();
+        self.batchers = is_enabled.then(|| shared.unwrap_or_else(|| batchers(&self.endpoints)));
+    }
+
+    /// Gives this clone its own connections, and so its own batches.
+    pub(crate) fn set_tls(&mut self, config: rustls::ClientConfig) {
+        self.transport = Arc::new(self.transport.with_tls(config));
+        self.batchers = self.batchers.is_some().then(|| batchers(&self.endpoints));
+    }
+
+    /// Sends a call once to the endpoint with this index, alone or in a batch. See
+    /// [`Transport::send`].
+    pub(crate) async fn send(
+        &self,
+        endpoint: usize,
+        call: Call,
+        timeout: Duration,
+    ) -> Result<Result<Reply, TransportError>, Error> {
+        let (transport, pinned) = (&self.transport, self.pinned.as_ref());
+        match &self.batchers {
+            Some(all) => all[endpoint].send(transport, call, pinned, timeout).await,
+            None => (transport.send(&self.endpoints[endpoint], &call, timeout)).await,
+        }
     }
 
     /// Makes the operations of this clone, and of its own clones, share one client id.
@@ -124,7 +153,7 @@ impl NodePool {
     }
 
     pub(crate) fn hedge_after(&self, call: &Call) -> Duration {
-        let usual = if call.path == RELEASE {
+        let usual = if call.is_release() {
             HEDGE_RELEASE_AFTER
         } else {
             self.hedge_renewal_after.unwrap_or(HEDGE_AFTER)
@@ -139,4 +168,8 @@ impl NodePool {
     pub(crate) fn set_last_error(&self, error: Option<&Error>) {
         *self.last_error.lock() = error.map(Error::to_string);
     }
+}
+
+fn batchers(endpoints: &[Endpoint]) -> Arc<[Arc<Batcher>]> {
+    endpoints.iter().cloned().map(Batcher::new).collect()
 }

@@ -4,9 +4,10 @@
 //! unused for a minute. Every request also lists the operations that the client will not retry, so
 //! that the cluster can drop their results. See Ongaro's Raft thesis, section 6.3.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -21,11 +22,14 @@ const RANGES_MAX: usize = 16;
 const IN_FLIGHT_MAX: usize = RANGES_MAX;
 /// A client id that is idle for this long is not reused, because the cluster may have expired it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The number of full counters that a new operation passes over before it adds a counter.
+const PROBES_MAX: usize = 4;
 
 /// The sequence counters that number a client's writes, so that the cluster can deduplicate
-/// retries. A counter is added whenever all others have [`IN_FLIGHT_MAX`] writes in flight.
+/// retries. They form a ring: the first counter is used until it has [`IN_FLIGHT_MAX`] writes in
+/// flight, and then moves to the back.
 #[derive(Default)]
-pub(crate) struct Counters(Mutex<Vec<Arc<Counter>>>);
+pub(crate) struct Counters(Mutex<VecDeque<Arc<Counter>>>);
 
 struct Counter {
     id: String,
@@ -56,34 +60,68 @@ impl Counters {
     /// [`Error::Request`] if a new client id is needed and the kernel provides no random bits.
     pub(crate) fn begin(&self, now: Moment) -> Result<Operation, Error> {
         let mut counters = self.0.lock();
-        counters.retain(|counter| counter.state.lock().is_usable(now));
-        let has_capacity =
-            |counter: &&Arc<Counter>| counter.state.lock().in_flight.len() < IN_FLIGHT_MAX;
-        let counter = if let Some(counter) = counters.iter().find(has_capacity) {
-            Arc::clone(counter)
-        } else {
-            let counter = Arc::new(Counter::new(now)?);
-            counters.push(Arc::clone(&counter));
-            counter
-        };
+        let mut probes = 0;
+        while let Some(counter) = counters.front() {
+            let state = counter.state.lock();
+            let (is_usable, in_flight) = (state.is_usable(now), state.in_flight.len());
+            drop(state);
+            if !is_usable {
+                counters.pop_front();
+            } else if in_flight < IN_FLIGHT_MAX {
+                return Ok(Operation::new(Arc::clone(counter)));
+            } else if probes < PROBES_MAX {
+                counters.rotate_left(1);
+                probes += 1;
+            } else {
+                // The new counter takes this position, so the next round of the ring finds it.
+                break;
+            }
+        }
+        let counter = Arc::new(Counter::new(now)?);
+        counters.push_front(Arc::clone(&counter));
         Ok(Operation::new(counter))
     }
 }
 
 /// The client id of a series of operations. A request can settle only operations with its own id.
 #[derive(Default)]
-pub(crate) struct Pinned(Mutex<Option<Arc<Counter>>>);
+pub(crate) struct Pinned {
+    counter: Mutex<Option<Arc<Counter>>>,
+    /// The number of unanswered batches that contain an acquire of this series.
+    batches: AtomicUsize,
+}
 
 impl Pinned {
     /// Begins an operation with the id of the previous operation, unless that id has expired.
     pub(crate) fn begin(&self, counters: &Counters, now: Moment) -> Result<Operation, Error> {
-        let mut pinned = self.0.lock();
+        let mut pinned = self.counter.lock();
         if let Some(counter) = pinned.as_ref().filter(|it| !it.state.lock().has_expired) {
             return Ok(Operation::new(Arc::clone(counter)));
         }
         let operation = counters.begin(now)?;
         *pinned = Some(Arc::clone(&operation.counter));
         Ok(operation)
+    }
+
+    /// Returns `true` if an acquire of this series is in a batch that is still in flight.
+    pub(crate) fn is_in_batch(&self) -> bool {
+        self.batches.load(Ordering::SeqCst) > 0
+    }
+}
+
+/// Marks an acquire as part of a batch in flight, until this value is dropped.
+pub(crate) struct InBatch(Arc<Pinned>);
+
+impl InBatch {
+    pub(crate) fn new(pinned: Arc<Pinned>) -> Self {
+        pinned.batches.fetch_add(1, Ordering::SeqCst);
+        Self(pinned)
+    }
+}
+
+impl Drop for InBatch {
+    fn drop(&mut self) {
+        self.0.batches.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -109,6 +147,7 @@ impl Counter {
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,
+    is_queued: AtomicBool,
 }
 
 impl Operation {
@@ -118,7 +157,11 @@ impl Operation {
         state.next += 1;
         state.in_flight.insert(sequence);
         drop(state);
-        Self { counter, sequence }
+        Self {
+            counter,
+            sequence,
+            is_queued: AtomicBool::new(false),
+        }
     }
 
     /// Begins the operation that replaces this one, or returns `None` if the client id has expired.
@@ -163,6 +206,16 @@ impl Operation {
         let mut state = self.counter.state.lock();
         state.is_known = true;
         state.heard = now;
+    }
+
+    /// Notes that a node has put this acquire in the lock's queue.
+    pub(crate) fn queued(&self, now: Moment) {
+        self.answered(now);
+        self.is_queued.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_queued(&self) -> bool {
+        self.is_queued.load(Ordering::Relaxed)
     }
 
     pub(crate) fn expired(&self) {
@@ -220,6 +273,17 @@ mod tests {
         let ranges = |operation: &Operation| operation.header().matches('-').count();
         let every_second = operations.into_iter().step_by(2).collect::<Vec<_>>();
         assert!(every_second.iter().all(|operation| ranges(operation) <= 16));
+    }
+
+    #[test]
+    fn counters_are_reused_among_many_that_stay_full() {
+        let counters = Counters::default();
+        let begin = |_| counters.begin(Moment::now()).unwrap();
+        let _waits: Vec<_> = (0..100 * IN_FLIGHT_MAX).map(begin).collect();
+        for _ in 0..200 {
+            drop((0..256).map(begin).collect::<Vec<_>>());
+        }
+        assert!(counters.0.lock().len() <= 150);
     }
 
     /// Returns `true` if the header reports this sequence number as finished.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{AcquireRequest, Wait};
+use evermind_protocol::{AcquireRequest, BatchOp, Wait};
 
 use crate::clock::Moment;
 use crate::transport::Call;
@@ -140,9 +140,7 @@ impl QueuedAcquire {
 }
 
 fn to_call(acquire: &AcquireRequest) -> Call {
-    Call::new(http::Method::POST, "/lock/acquire")
-        .json(acquire)
-        .operation()
+    Call::batchable(BatchOp::Acquire).json(acquire).operation()
 }
 
 #[cfg(test)]

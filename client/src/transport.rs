@@ -1,5 +1,6 @@
 //! Sends one HTTP request and reads its reply.
 
+pub(crate) mod batcher;
 pub(crate) mod reserved_names;
 
 use std::net::{IpAddr, SocketAddr};
@@ -9,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use evermind_protocol::BatchOp;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
@@ -44,6 +46,8 @@ pub(crate) struct Call {
     pub(crate) is_operation: bool,
     /// The client id and sequence number, by which the cluster deduplicates retries.
     pub(crate) operation: Option<Arc<Operation>>,
+    /// The type of the call in a batch. `None` if the call always needs its own request.
+    pub(crate) batch_op: Option<BatchOp>,
     /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
@@ -58,6 +62,7 @@ impl Call {
             body: None,
             is_operation: false,
             operation: None,
+            batch_op: None,
             creates: None,
             authorization: None,
             closes: false,
@@ -66,6 +71,24 @@ impl Call {
 
     pub(crate) fn get(path: impl Into<String>) -> Self {
         Self::new(Method::GET, path)
+    }
+
+    /// Creates a call that may share a request with other calls.
+    pub(crate) fn batchable(op: BatchOp) -> Self {
+        let path = match op {
+            BatchOp::Acquire => "/lock/acquire",
+            BatchOp::Extend => "/lock/extend",
+            BatchOp::Release => "/lock/release",
+            BatchOp::KeepAlive => "/v1/sessions/keepalive",
+        };
+        Self {
+            batch_op: Some(op),
+            ..Self::new(Method::POST, path)
+        }
+    }
+
+    pub(crate) fn is_release(&self) -> bool {
+        self.batch_op == Some(BatchOp::Release)
     }
 
     pub(crate) fn json(mut self, body: &impl Serialize) -> Self {
@@ -82,6 +105,7 @@ impl Call {
 }
 
 /// A reply, from a node or from a proxy in front of it.
+#[derive(Clone)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
@@ -105,6 +129,7 @@ pub(crate) struct Probe {
     pub(crate) round_trip: Duration,
 }
 
+#[derive(Clone)]
 pub(crate) enum TransportError {
     /// No connection was made, so nothing was sent.
     NotConnected(String, Option<ConnectError>),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{Code, Session, SessionIdRequest, SessionRequest, SessionsPage};
+use evermind_protocol::{BatchOp, Code, Session, SessionIdRequest, SessionRequest, SessionsPage};
 use http::Method;
 
 use super::{Call, Client, encode, parse};
@@ -54,7 +54,7 @@ impl Client {
             owner: owner.map(str::to_owned),
             ..SessionRequest::default()
         };
-        let open = || self.operation("/v1/sessions", &request);
+        let open = || self.operation(Call::new(Method::POST, "/v1/sessions"), &request);
         match open().await {
             // An earlier response was lost, and the session that it opened is gone. Nobody received
             // that session's id, so it is safe to open a new session.
@@ -78,7 +78,7 @@ impl Client {
     /// [`Code::SessionNotFound`] if the session has expired or was closed. Its locks are then
     /// released.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
-        let call = session_call("/v1/sessions/keepalive", id);
+        let call = session_call(Call::batchable(BatchOp::KeepAlive), id);
         let kept: Response<Session> = parse(self.send(call, None).await?)?;
         if kept.value.prefer_other_node {
             self.nodes.move_on();
@@ -89,8 +89,8 @@ impl Client {
     /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
     /// or unknown. Fails if the API key is rejected, or no node answers within 30 s.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        self.send_close(session_call("/v1/sessions/close", id))
-            .await
+        let call = Call::new(Method::POST, "/v1/sessions/close");
+        self.send_close(session_call(call, id)).await
     }
 
     /// Returns a page of up to 1000 open sessions. `cursor` comes from the previous page.
@@ -139,9 +139,9 @@ impl Client {
     }
 }
 
-/// Builds a call with the secret session id in the body. A proxy would log an id in the path.
-fn session_call(path: &str, id: &str) -> Call {
-    Call::new(Method::POST, path).json(&SessionIdRequest {
+/// Puts the secret session id in the body of a call. A proxy would log an id in the path.
+fn session_call(call: Call, id: &str) -> Call {
+    call.json(&SessionIdRequest {
         session: id.to_owned(),
         soft_fail: false,
     })

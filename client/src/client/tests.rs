@@ -1,6 +1,8 @@
 //! Tests of the client against scripted nodes.
 
 mod accounts;
+mod batch_node;
+mod batches;
 mod dns;
 mod events;
 mod held;

@@ -97,23 +97,37 @@ impl Drop for Holder {
     fn drop(&mut self) {
         // Without a runtime the lock expires with its lease or its session.
         if let (Some(release), Ok(runtime)) = (self.release.take(), Handle::try_current()) {
-            runtime.spawn(async move {
-                while release.must_repeat(&release.send().await) {
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
-            });
+            runtime.spawn(release.in_background());
         }
     }
 }
 
 impl Release {
+    async fn in_background(self) {
+        loop {
+            // A cancelled acquire stays in its batch, and the node sees no disconnect. So repeat
+            // the release until one attempt has begun after the end of that batch.
+            let is_in_batch =
+                (self.client.nodes.pinned.as_ref()).is_some_and(|it| it.is_in_batch());
+            let outcome = self.send().await;
+            if !(self.must_repeat(&outcome) || (is_in_batch && is_unconfirmed(&outcome))) {
+                return;
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
     async fn send(&self) -> Result<(), Error> {
         let release = self.client.release_after(&self.key, &self.uuid, self.after);
         self.client.briefly(release).await.map(drop)
     }
 
     fn must_repeat(&self, outcome: &Result<(), Error>) -> bool {
-        let is_unconfirmed = outcome.as_ref().is_err_and(|error| !error.is_definite());
-        is_unconfirmed && (self.session.as_ref()).is_some_and(|session| session.loss().is_none())
+        is_unconfirmed(outcome)
+            && (self.session.as_ref()).is_some_and(|session| session.loss().is_none())
     }
+}
+
+fn is_unconfirmed(outcome: &Result<(), Error>) -> bool {
+    outcome.as_ref().is_err_and(|error| !error.is_definite())
 }

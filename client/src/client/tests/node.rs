@@ -53,7 +53,7 @@ impl Seen {
 /// A node on loopback that takes one step per request.
 pub(super) struct Node {
     pub(super) url: String,
-    seen: Arc<Mutex<Vec<Seen>>>,
+    pub(super) seen: Arc<Mutex<Vec<Seen>>>,
     pub(super) connections: Arc<Mutex<usize>>,
 }
 
