@@ -206,7 +206,7 @@ impl Client {
     ///
     /// [`Code::LockHeld`](crate::Code::LockHeld) if the lock is still held after the wait.
     pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
-        let mut request = with_distinct_keys(request.clone());
+        let mut request = normalized(request.clone());
         if request.uuid.is_some() {
             return self.send_acquire(request).await;
         }
@@ -377,7 +377,9 @@ impl Client {
 }
 
 /// Removes duplicate keys, and moves a single key to `key`. The server accepts neither in `keys`.
-fn with_distinct_keys(mut request: AcquireRequest) -> AcquireRequest {
+/// Clears `soft_fail`, because the client recognizes a refusal by its status.
+fn normalized(mut request: AcquireRequest) -> AcquireRequest {
+    request.soft_fail = false;
     if let Some(keys) = &mut request.keys {
         let mut seen = HashSet::new();
         keys.retain(|key| seen.insert(key.clone()));

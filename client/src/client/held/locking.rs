@@ -9,7 +9,7 @@ use super::guard::{HeldLock, LockGuard, Uuid};
 use super::holder::Holder;
 use super::lease::Lease;
 use super::{nested, renewal};
-use crate::client::{Client, with_distinct_keys};
+use crate::client::{Client, normalized};
 use crate::error::Error;
 use crate::holder::new_uuid;
 use crate::response::Response;
@@ -56,7 +56,7 @@ impl Client {
     ///
     /// The errors of [`Client::lock`], and [`Error::Request`] if the request has no uuid.
     pub async fn adopt(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
-        let request = with_distinct_keys(leased(request)?);
+        let request = normalized(leased(request)?);
         if request.uuid.is_none() {
             return Err(Error::Request("adopting a lock needs its uuid".to_owned()));
         }
@@ -121,9 +121,8 @@ pub(super) fn as_new_holder(
     client: &Client,
     request: AcquireRequest,
 ) -> Result<AcquireRequest, Error> {
-    let mut request = with_distinct_keys(request);
+    let mut request = normalized(request);
     nested::check(client, &request)?;
-    request.soft_fail = false;
     request.uuid = Some(match &request.uuid {
         Some(own) => format!("{own}.{}", new_uuid()),
         None => new_uuid(),

@@ -106,6 +106,21 @@ async fn the_keys_of_an_acquire_are_a_set() {
 }
 
 #[tokio::test]
+async fn no_acquire_is_sent_with_soft_fail() {
+    let node = Node::new(granting()).await;
+    let client = client(&[&node]);
+    let request = AcquireRequest {
+        soft_fail: true,
+        uuid: Some("u".to_owned()),
+        ..AcquireRequest::new("k", LONG)
+    };
+    client.acquire(&request).await.unwrap();
+    let _adopted = client.adopt(&request).await.unwrap();
+    let _locked = client.lock(&request).await.unwrap();
+    assert!(node.seen().iter().all(|it| it.body["softFail"].is_null()));
+}
+
+#[tokio::test]
 async fn closing_the_client_ends_its_sessions_and_their_locks() {
     let mut steps = granting();
     steps.insert(0, Step::Answer(200, SESSION));
