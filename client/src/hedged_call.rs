@@ -333,7 +333,12 @@ impl<'a> HedgedCall<'a> {
             self.failure = Some((now, endpoint, failure));
         }
         let error = self.failure.as_ref().map(|(_, _, failure)| &failure.error);
-        self.nodes.set_last_error(error);
+        // An unreachable node does not delay an acquire that waits for its lock at another node.
+        let is_waiting = !self.in_flight.is_empty()
+            && (self.queued.as_ref()).is_some_and(|queued| queued.may_be_silent(now));
+        if !is_waiting || matches!(error, Some(Error::Refused(_))) {
+            self.nodes.set_last_error(error);
+        }
     }
 
     fn give_up(&mut self) -> Error {

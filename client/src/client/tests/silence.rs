@@ -179,6 +179,22 @@ async fn a_wait_has_requests_at_two_nodes() {
     assert!(third.seen().is_empty(), "two are enough for a while");
 }
 
+/// A waiting command would print that error instead of the lock's holder.
+#[tokio::test]
+async fn a_dead_node_is_not_reported_while_the_wait_is_at_another() {
+    let (alive, dead) = (
+        Node::new(vec![Step::Silence]).await,
+        Node::new(vec![]).await,
+    );
+    let client = client(&[&alive, &dead]);
+    let request = waiting(Duration::from_mins(3));
+    tokio::select! {
+        outcome = client.acquire(&request) => panic!("{outcome:?}"),
+        () = batch_node::until(|| dead.seen().len() >= 2) => {}
+    }
+    assert_eq!(client.last_error(), None);
+}
+
 #[tokio::test]
 async fn a_late_refusal_does_not_end_a_renewed_wait() {
     let ms = Duration::from_millis;
