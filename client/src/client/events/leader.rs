@@ -1,10 +1,16 @@
 //! Follows the leader of an election.
 
+use std::time::Duration;
+
 use evermind_protocol::{EventType, LockEvent, Metadata};
+use tokio::task::JoinSet;
 
 use super::{LockEvents, ReceivedEvent, Watch};
 use crate::client::Client;
 use crate::error::Error;
+
+/// The time limit for reading the lock of a listed holder, who otherwise counts as the leader.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The leader of an election: the holder of the election's lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +35,14 @@ pub struct LeaderChange {
 /// A stream of the leaders of one election. Dropping it closes its connection.
 ///
 /// It retries through an outage of any length, and leaves a silent node after about 5 s. Its view
-/// can be out of date, so the protected resource must still check fencing tokens.
+/// can be out of date, so the protected resource must still check fencing tokens. A leader that
+/// releases with a delay (`after`) while it is observed is reported until that delay ends.
 pub struct LeaderObserver {
+    client: Client,
+    name: String,
     events: LockEvents,
+    /// The check of the latest `held` event. A task, so that cancelling `next` does not lose it.
+    check: JoinSet<Option<ReceivedEvent>>,
     election: Election,
 }
 
@@ -40,6 +51,9 @@ impl Client {
     /// [`LeaderObserver::next`].
     pub fn observe_leader(&self, name: &str) -> LeaderObserver {
         LeaderObserver {
+            client: self.clone(),
+            name: name.to_owned(),
+            check: JoinSet::new(),
             events: self.watch(Watch {
                 key: Some(name.to_owned()),
                 snapshot: true,
@@ -61,7 +75,7 @@ impl LeaderObserver {
     /// lock. An error ends the observer.
     pub async fn next(&mut self) -> Result<LeaderChange, Error> {
         loop {
-            let event = self.events.next().await?;
+            let event = self.next_event().await?;
             if self.election.apply(&event.value) {
                 let leader = (self.election.has_leader == Some(true)).then(|| Leader {
                     value: event.value.owner.clone(),
@@ -72,6 +86,32 @@ impl LeaderObserver {
             }
         }
     }
+
+    async fn next_event(&mut self) -> Result<ReceivedEvent, Error> {
+        loop {
+            if let Some(Ok(Some(held))) = self.check.join_next().await {
+                return Ok(held);
+            }
+            let event = self.events.next().await?;
+            if event.value.kind != EventType::Held {
+                return Ok(event);
+            }
+            let (client, name) = (self.client.clone(), self.name.clone());
+            self.check.spawn(unless_ended(client, name, event));
+        }
+    }
+}
+
+/// Returns a `held` event, or `None` if its holder no longer leads. A snapshot also lists a holder
+/// that has released with `after`, or whose lock delay is running. Only a read shows that.
+async fn unless_ended(client: Client, name: String, held: ReceivedEvent) -> Option<ReceivedEvent> {
+    let read = tokio::time::timeout(READ_TIMEOUT, client.show(&name, false)).await;
+    let lock = read.ok().and_then(Result::ok).map(|lock| lock.value);
+    let has_ended = lock.is_some_and(|lock| {
+        Some(lock.fencing_token) == held.value.fencing_token
+            && (lock.released || lock.delay_ms.is_some())
+    });
+    (!has_ended).then_some(held)
 }
 
 #[derive(Debug, Default)]

@@ -111,7 +111,17 @@ async fn an_observer_leaves_a_frozen_node_behind_one_address_within_a_lease() {
         // The node freezes after its snapshot, and the proxy sends it the next request too.
         let start = "HTTP/1.1 200 OK\r\n\r\n";
         let mut open = Vec::new();
-        for reply in [[start, HELD, STARTED], [""; 3], [start, FREED, STARTED]] {
+        let read_of_lock = [
+            "HTTP/1.1 404 X\r\n",
+            "connection: close\r\n",
+            "content-length: 0\r\n\r\n",
+        ];
+        for reply in [
+            [start, HELD, STARTED],
+            read_of_lock,
+            [""; 3],
+            [start, FREED, STARTED],
+        ] {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             read(&mut stream).await;
             stream.write_all(reply.concat().as_bytes()).await.unwrap();
@@ -124,6 +134,25 @@ async fn an_observer_leaves_a_frozen_node_behind_one_address_within_a_lease() {
     assert_eq!(leader.unwrap().fencing_token, 4);
     let change = tokio::time::timeout(Duration::from_secs(10), observer.next()).await;
     assert_eq!(change.unwrap().unwrap().leader, None);
+}
+
+#[tokio::test]
+async fn an_observer_does_not_name_a_listed_holder_whose_term_has_ended() {
+    for (more, leader) in [
+        ("", Some(4)),
+        (r#","released":true"#, None),
+        (r#","delay":9"#, None),
+    ] {
+        let node = Node::computing(move |seen| async move {
+            if seen.line.starts_with("GET /v1/events") {
+                return (200, [HELD, STARTED].concat());
+            }
+            let lock = r#""key":"k","fencingToken":4,"expiresIn":9,"waiting":0,"fifo":false"#;
+            (200, format!("{{{lock}{more}}}"))
+        });
+        let change = client(&[&node.await]).observe_leader("k").next().await;
+        assert_eq!(change.unwrap().leader.map(|it| it.fencing_token), leader);
+    }
 }
 
 #[tokio::test]
