@@ -21,9 +21,11 @@ pub(crate) async fn measure(
     report: &mut Report,
 ) -> Result<()> {
     match group.servers {
-        Kind::Evermind | Kind::EvermindLeader | Kind::EvermindRaw => {
-            on::<Evermind>(plan, round, group, setup, report).await
-        }
+        Kind::Evermind
+        | Kind::EvermindLeader
+        | Kind::EvermindRaw
+        | Kind::EvermindShared
+        | Kind::EvermindUnbatched => on::<Evermind>(plan, round, group, setup, report).await,
         Kind::Limit => on::<Limit>(plan, round, group, setup, report).await,
         Kind::Etcd | Kind::EtcdHttp | Kind::Etcd35 => {
             on::<Etcd>(plan, round, group, setup, report).await
@@ -31,7 +33,7 @@ pub(crate) async fn measure(
         Kind::Zookeeper | Kind::ZookeeperNosync => {
             on::<Zookeeper>(plan, round, group, setup, report).await
         }
-        Kind::Redlock | Kind::RedlockEverysec | Kind::RedlockMemory => {
+        Kind::Redlock | Kind::RedlockShared | Kind::RedlockEverysec | Kind::RedlockMemory => {
             on::<Redlock>(plan, round, group, setup, report).await
         }
     }

@@ -79,7 +79,13 @@ mod tests {
     fn rows_with_the_same_servers_are_one_group() {
         let (groups, left_out) = groups(&[], there).unwrap();
         assert!(left_out.is_empty());
-        let evermind = [Kind::Evermind, Kind::EvermindLeader, Kind::EvermindRaw];
+        let evermind = [
+            Kind::Evermind,
+            Kind::EvermindLeader,
+            Kind::EvermindRaw,
+            Kind::EvermindShared,
+            Kind::EvermindUnbatched,
+        ];
         assert_eq!(groups[0].rows, evermind);
         let rows = groups.iter().flat_map(|group| &group.rows);
         assert_eq!(rows.count(), Kind::ALL.len());

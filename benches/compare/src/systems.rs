@@ -6,6 +6,7 @@ mod evermind;
 mod kind;
 mod limit;
 mod redlock;
+mod shared;
 mod zookeeper;
 
 use std::path::PathBuf;

@@ -50,7 +50,10 @@ pub(super) async fn other_team(cluster: &Evermind) -> Result<String> {
     };
     let licence_key = admin.create_licence(&licence).await?.value.licence_key;
     Ok(admin
-        .create_api_key(&ApiKeyRequest { licence_key, ..ApiKeyRequest::default() })
+        .create_api_key(&ApiKeyRequest {
+            licence_key,
+            ..ApiKeyRequest::default()
+        })
         .await?
         .value
         .api_key)

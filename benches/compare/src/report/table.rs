@@ -61,7 +61,7 @@ pub(crate) fn cycles(kinds: &[Kind], clients: &[u32], samples: &[Sample]) -> Str
         text += &values(kinds, count, samples);
         text.push('\n');
     }
-    for above in [Kind::Evermind, Kind::Limit] {
+    for above in [Kind::Evermind, Kind::EvermindShared, Kind::Limit] {
         if kinds.contains(&above) && kinds.len() > 1 {
             let _ = writeln!(
                 text,
@@ -99,7 +99,7 @@ fn ratios(kinds: &[Kind], clients: &[u32], samples: &[Sample], above: Kind) -> S
         for &count in clients {
             let ratio = ratio(samples, count, above, below);
             let is_below_1 = ratio.is_some_and(|ratio| ratio.median < 1.0);
-            let other_wins = above == Kind::Evermind && below.is_other_system() && is_below_1;
+            let other_wins = above != Kind::Limit && below.is_other_system() && is_below_1;
             row.push(marked(cell(ratio, fine), other_wins));
         }
         rows.push(row);

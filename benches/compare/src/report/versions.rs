@@ -15,7 +15,11 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
     let mut versions = BTreeMap::new();
     for group in groups {
         match group.servers {
-            Kind::Evermind | Kind::EvermindLeader | Kind::EvermindRaw => {
+            Kind::Evermind
+            | Kind::EvermindLeader
+            | Kind::EvermindRaw
+            | Kind::EvermindShared
+            | Kind::EvermindUnbatched => {
                 versions.insert("Evermind", first_line(&group.program, &["--version"])?);
             }
             Kind::Limit => {}
@@ -38,7 +42,7 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
                     first_line("/usr/bin/java".as_ref(), &["--version"])?,
                 );
             }
-            Kind::Redlock | Kind::RedlockEverysec | Kind::RedlockMemory => {
+            Kind::Redlock | Kind::RedlockShared | Kind::RedlockEverysec | Kind::RedlockMemory => {
                 versions.insert("Redis", package("redis-server")?);
             }
         }

@@ -24,10 +24,10 @@ impl Kind {
             Self::Zookeeper | Self::ZookeeperNosync => {
                 (zookeeper::JAR.as_ref(), debian("zookeeper"))
             }
-            Self::Redlock | Self::RedlockEverysec | Self::RedlockMemory => {
+            Self::Redlock | Self::RedlockShared | Self::RedlockEverysec | Self::RedlockMemory => {
                 (redlock::PROGRAM.as_ref(), debian("redis-server"))
             }
-            Self::Evermind | Self::EvermindLeader | Self::EvermindRaw => (
+            Self::Evermind | Self::EvermindLeader | Self::EvermindRaw | Self::EvermindShared | Self::EvermindUnbatched => (
                 evermind,
                 "--evermind names a release build; `cargo xtask bench --compare` builds it"
                     .to_owned(),

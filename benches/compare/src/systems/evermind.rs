@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result};
 
+use super::shared::Caller;
 use super::{Kind, LockService, Replicated, Setup, System};
 use crate::http::EvermindClient;
 use crate::server::{Server, free_ports, until};
@@ -43,6 +44,24 @@ impl Evermind {
         Ok((status.term, status.applied_index))
     }
 
+    /// Opens `count` clients that each have their own connection.
+    async fn connections(&mut self, kind: Kind, count: usize) -> Result<Vec<EvermindClient>> {
+        self.find_leader().await?;
+        let mut clients = Vec::with_capacity(count);
+        for number in 0..count {
+            let address = match kind {
+                Kind::Evermind => &self.addresses[self.node_of(number)],
+                _ => self.leader_address(),
+            };
+            clients.push(if kind == Kind::EvermindRaw {
+                EvermindClient::raw(address, API_KEY).await?
+            } else {
+                EvermindClient::numbered(address, API_KEY).await?
+            });
+        }
+        Ok(clients)
+    }
+
     /// Returns the node of a client. The first client is at a follower, as two of three are.
     fn node_of(&self, client: usize) -> usize {
         (self.leader + 1 + client) % self.servers.len()
@@ -50,7 +69,7 @@ impl Evermind {
 }
 
 impl System for Evermind {
-    type Client = EvermindClient;
+    type Client = Caller;
 
     async fn start(setup: &Setup) -> Result<Self> {
         let ports = free_ports(6)?;
@@ -107,21 +126,22 @@ impl System for Evermind {
         })
     }
 
-    async fn clients(&mut self, kind: Kind, count: usize) -> Result<Vec<EvermindClient>> {
-        self.find_leader().await?;
-        let mut clients = Vec::with_capacity(count);
-        for number in 0..count {
-            let address = match kind {
-                Kind::Evermind => &self.addresses[self.node_of(number)],
-                _ => self.leader_address(),
-            };
-            clients.push(if kind == Kind::EvermindRaw {
-                EvermindClient::raw(address, API_KEY).await?
-            } else {
-                EvermindClient::numbered(address, API_KEY).await?
-            });
+    async fn clients(&mut self, kind: Kind, count: usize) -> Result<Vec<Caller>> {
+        if !matches!(kind, Kind::EvermindShared | Kind::EvermindUnbatched) {
+            let connections = self.connections(kind, count).await?;
+            return Ok(connections.into_iter().map(Caller::from).collect());
         }
-        Ok(clients)
+        self.find_leader().await?;
+        let nodes = (0..self.addresses.len()).map(|number| self.node_of(number));
+        let urls = nodes.map(|node| format!("http://{}", self.addresses[node]));
+        let client = evermind_client::Client::new(urls, API_KEY)?
+            .in_order()
+            .with_batching(kind == Kind::EvermindShared);
+        let caller = |_| Caller::Shared {
+            client: client.clone(),
+            uuid: String::new(),
+        };
+        Ok((0..count).map(caller).collect())
     }
 
     fn servers(&self) -> &[Server] {
@@ -137,7 +157,7 @@ impl LockService for Evermind {
     type Waiter = EvermindClient;
 
     async fn waiters(&mut self, count: usize) -> Result<Vec<EvermindClient>> {
-        self.clients(Kind::Evermind, count).await
+        self.connections(Kind::Evermind, count).await
     }
 }
 
@@ -157,7 +177,9 @@ impl Replicated for Evermind {
         Ok(())
     }
 
-    async fn client_of(&self, server: usize) -> Result<EvermindClient> {
-        EvermindClient::numbered(&self.addresses[server], API_KEY).await
+    async fn client_of(&self, server: usize) -> Result<Caller> {
+        Ok(EvermindClient::numbered(&self.addresses[server], API_KEY)
+            .await?
+            .into())
     }
 }

@@ -12,6 +12,10 @@ pub(crate) enum Kind {
     EvermindLeader,
     /// Evermind without numbered operations, all clients at the leader
     EvermindRaw,
+    /// Evermind through one Rust client at a follower, which all callers share
+    EvermindShared,
+    /// Evermind through one shared Rust client that does not batch
+    EvermindUnbatched,
     /// The baseline: one group commit and two followers that sync; no consensus, no locks
     Limit,
     /// etcd over gRPC: a lease granted in advance, then a transaction and a delete
@@ -28,6 +32,8 @@ pub(crate) enum Kind {
     ZookeeperNosync,
     /// Redlock on three Redis, `appendfsync always`
     Redlock,
+    /// Redlock, `appendfsync always`, all callers on one connection to each Redis
+    RedlockShared,
     /// Redlock with `appendfsync everysec`: not durable
     RedlockEverysec,
     /// Redlock without persistence: not durable
@@ -36,10 +42,12 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All rows in the order of the table.
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Evermind,
         Self::EvermindLeader,
         Self::EvermindRaw,
+        Self::EvermindShared,
+        Self::EvermindUnbatched,
         Self::Limit,
         Self::Etcd,
         Self::EtcdHttp,
@@ -47,6 +55,7 @@ impl Kind {
         Self::Zookeeper,
         Self::ZookeeperNosync,
         Self::Redlock,
+        Self::RedlockShared,
         Self::RedlockEverysec,
         Self::RedlockMemory,
     ];
@@ -57,6 +66,8 @@ impl Kind {
             Self::Evermind => "evermind",
             Self::EvermindLeader => "evermind-leader",
             Self::EvermindRaw => "evermind-raw",
+            Self::EvermindShared => "evermind-shared",
+            Self::EvermindUnbatched => "evermind-unbatched",
             Self::Limit => "limit",
             Self::Etcd => "etcd",
             Self::EtcdHttp => "etcd-http",
@@ -64,6 +75,7 @@ impl Kind {
             Self::Zookeeper => "zookeeper",
             Self::ZookeeperNosync => "zookeeper-nosync",
             Self::Redlock => "redlock",
+            Self::RedlockShared => "redlock-shared",
             Self::RedlockEverysec => "redlock-everysec",
             Self::RedlockMemory => "redlock-memory",
         }
@@ -75,6 +87,8 @@ impl Kind {
             Self::Evermind => "Evermind",
             Self::EvermindLeader => "Evermind, clients at the leader",
             Self::EvermindRaw => "Evermind, not once-only, at the leader",
+            Self::EvermindShared => "Evermind, one shared Rust client",
+            Self::EvermindUnbatched => "Evermind, one shared Rust client, unbatched",
             Self::Limit => "the bare limit (no consensus, no locks)",
             Self::Etcd => "etcd, gRPC",
             Self::EtcdHttp => "etcd, HTTP/JSON",
@@ -82,6 +96,7 @@ impl Kind {
             Self::Zookeeper => "ZooKeeper",
             Self::ZookeeperNosync => "ZooKeeper, forceSync=no (not durable)",
             Self::Redlock => "Redlock, appendfsync always",
+            Self::RedlockShared => "Redlock, appendfsync always, one shared client",
             Self::RedlockEverysec => "Redlock, everysec (not durable)",
             Self::RedlockMemory => "Redlock, no persistence (not durable)",
         }
@@ -91,7 +106,11 @@ impl Kind {
     /// clients share them.
     pub(crate) fn servers(self) -> Self {
         match self {
-            Self::EvermindLeader | Self::EvermindRaw => Self::Evermind,
+            Self::EvermindLeader
+            | Self::EvermindRaw
+            | Self::EvermindShared
+            | Self::EvermindUnbatched => Self::Evermind,
+            Self::RedlockShared => Self::Redlock,
             Self::EtcdHttp => Self::Etcd,
             own => own,
         }

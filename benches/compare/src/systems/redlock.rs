@@ -74,7 +74,7 @@ impl System for Redlock {
         Ok(Self { servers, addresses })
     }
 
-    async fn clients(&mut self, _: Kind, count: usize) -> Result<Vec<RedlockClient>> {
+    async fn clients(&mut self, kind: Kind, count: usize) -> Result<Vec<RedlockClient>> {
         let mut script = String::new();
         for address in &self.addresses {
             let mut connection = connect(address).await?;
@@ -83,7 +83,12 @@ impl System for Redlock {
             script = load.query_async(&mut connection).await?;
         }
         let mut connections = Vec::new();
-        for _ in 0..count.min(CONNECTIONS_MAX) {
+        let connections_max = if kind == Kind::RedlockShared {
+            1
+        } else {
+            CONNECTIONS_MAX
+        };
+        for _ in 0..count.min(connections_max) {
             let mut three = Vec::new();
             for address in &self.addresses {
                 three.push(connect(address).await?);
