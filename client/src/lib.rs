@@ -36,6 +36,9 @@
 //! Requests that create an API key or a licence are not numbered: they are retried only if nothing
 //! was created.
 //!
+//! Concurrent calls [share requests](Client::with_batching), so use one client, or its clones, for
+//! all tasks of a process.
+//!
 //! A lease can expire while the holder is paused. Stop using the resource at the
 //! [deadline](HeldLock::deadline) of the lock, and let the resource reject fencing tokens that are
 //! lower than the highest one it has seen.
