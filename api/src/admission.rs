@@ -1,5 +1,6 @@
 //! Admission control: limits on each client's connections, requests, listings and CPU time.
 
+pub(crate) mod batch_pool;
 pub(crate) mod browsers;
 pub(crate) mod pages;
 pub(crate) mod rate_limit;
@@ -17,4 +18,7 @@ pub(crate) enum Purpose {
     /// A request that extends or releases a lock, or that opens, renews or closes a session.
     Keep,
     Read,
+    /// A batch, before its body is read. It uses a connection, and never waits for a lock. The rate
+    /// limits count its operations instead.
+    Batch,
 }

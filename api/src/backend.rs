@@ -103,6 +103,10 @@ pub trait PendingAcquire: Send + 'static {
     /// for the same reasons as [`Backend::decide`].
     fn decision(&mut self) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
+    /// Makes [`PendingAcquire::decision`] also return when the acquire joins the lock's queue, with
+    /// the outcome `Queued`. The acquire then keeps its position until it is dropped.
+    fn report_queued(&mut self);
+
     /// Confirms that the response was written to the client's socket.
     fn delivered(self);
 }
@@ -273,6 +277,10 @@ impl Backend for Node {
 impl PendingAcquire for Acquisition {
     async fn decision(&mut self) -> Result<Decision, NodeError> {
         Acquisition::decision(self).await
+    }
+
+    fn report_queued(&mut self) {
+        Acquisition::report_queued(self);
     }
 
     fn delivered(self) {

@@ -3,8 +3,6 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// The maximum size of a request body.
-pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of bytes of an oversized body that are read and discarded before the
 /// connection closes, so that the client receives the error response instead of a TCP reset.
 pub(crate) const DISCARD_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -2,11 +2,11 @@
 
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod batch;
 pub(crate) mod bypass;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
-mod holder;
 pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod lock_admin;
@@ -18,7 +18,6 @@ pub(crate) mod read;
 pub(crate) mod session_admin;
 pub(crate) mod sessions;
 pub(crate) mod statistics;
-pub(crate) mod window;
 
 use std::sync::Arc;
 
@@ -74,6 +73,7 @@ documented_routes! {
     "/lock/acquire" => post(locks::acquire);
     "/lock/extend" => post(locks::extend);
     "/lock/release" => post(locks::release);
+    "/v1/batch" => post(batch::decide);
     "/v1/locks" => get(read::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}" => get(read::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
     "/v1/locks/{key}/waiters" => get(lock_admin::waiters);

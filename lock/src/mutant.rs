@@ -87,6 +87,9 @@
 //! | `restore-skips-hold-off` | a lock that was granted after the backup, and a restore | R M |
 //! | `restore-reuses-tokens` | a grant after the backup, and one after the restore | F1 F2 |
 //! | `restore-drops-locks` | a holder that extends its lease across a restore | R |
+//! | `batch-results-reversed` | a batch of two different operations | M W3 |
+//! | `batched-extend-loses-number` | a batched extend that is repeated | W4 |
+//! | `written-batch-released` | a lock that is granted in a batch, and then wanted by another client | M |
 
 use std::fmt;
 use std::hint::black_box;
@@ -191,6 +194,9 @@ mutants! {
     RestoreSkipsHoldOff = "restore-skips-hold-off": "a restored cluster grants locks at once";
     RestoreReusesTokens = "restore-reuses-tokens": "a restored cluster continues with the fencing token of the backup";
     RestoreDropsLocks = "restore-drops-locks": "a restored cluster has none of the locks in the backup";
+    BatchResultsReversed = "batch-results-reversed": "the results of a batch are in the reverse order of its operations";
+    BatchedExtendLosesNumber = "batched-extend-loses-number": "an extend in a batch loses its sequence number or idempotency key, so a retry extends the lease again";
+    WrittenBatchReleased = "written-batch-released": "the grants of a batch are released although its response was written";
 }
 
 impl Mutant {

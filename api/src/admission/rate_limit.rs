@@ -119,6 +119,7 @@ impl LicenceRate {
         let rate = match purpose {
             Purpose::Acquire | Purpose::Read => &self.requests,
             Purpose::Keep => &self.keeping,
+            Purpose::Batch => return Ok(()),
         };
         rate.check_licence(licence)
     }

@@ -14,17 +14,34 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const CLIENT: HeaderName = HeaderName::from_static("evermind-client");
 const OPERATION: HeaderName = HeaderName::from_static("evermind-operation");
 
+/// The unparsed values of the headers that deduplicate retries, or of the fields that stand for
+/// them in a batch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RetryHeaders<'a> {
+    pub(crate) key: Option<&'a str>,
+    pub(crate) client: Option<&'a str>,
+    pub(crate) operation: Option<&'a str>,
+}
+
+impl<'a> RetryHeaders<'a> {
+    /// Finds the headers in a request. Fails if a header is duplicated.
+    pub(crate) fn of(headers: &'a HeaderMap) -> Result<Self, Problem> {
+        Ok(Self {
+            key: single(headers, &IDEMPOTENCY_KEY)?,
+            client: single(headers, &CLIENT)?,
+            operation: single(headers, &OPERATION)?,
+        })
+    }
+}
+
 /// Returns the request's deduplication key and body hash, or `None` if it has no idempotency
 /// headers. `received_ms` is the cluster time at which the request arrived.
 pub(crate) fn idempotency(
-    headers: &HeaderMap,
+    headers: RetryHeaders<'_>,
     fingerprint: impl FnOnce() -> [u8; 16],
     received_ms: impl FnOnce() -> u64,
 ) -> Result<Option<Idempotency>, Problem> {
-    let key = single(headers, &IDEMPOTENCY_KEY)?;
-    let client = single(headers, &CLIENT)?;
-    let operation = single(headers, &OPERATION)?;
-    let name = match (key, client, operation) {
+    let name = match (headers.key, headers.client, headers.operation) {
         (None, None, None) => return Ok(None),
         (Some(key), None, None) => {
             let key = IdempotencyKey::new(key);

@@ -9,9 +9,10 @@ use axum::response::IntoResponse;
 use evermind_lock::command::Description;
 use evermind_lock::names::{Key, NameError, Owner};
 use evermind_lock::outcome::CurrentGrant;
-use evermind_protocol::{BlockingWaiter, Code, LockHolder, ProblemBody};
+use evermind_protocol::{BatchResult, BlockingWaiter, Code, LockHolder, ProblemBody};
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::encode::{LOG_INDEX, json_bytes};
@@ -156,10 +157,35 @@ impl Problem {
         self.code == Code::OutcomeUnknown
     }
 
+    /// Returns `true` if the error rejects the request's API key or token.
+    pub(crate) fn refuses_key(&self) -> bool {
+        matches!(self.code.row().status, 401 | 403)
+    }
+
+    fn is_softened(&self) -> bool {
+        self.is_soft && self.code.row().is_soft
+    }
+
+    /// Builds the result of an operation of a batch.
+    pub(crate) fn result<'a>(
+        &'a self,
+        operation: LockOperation,
+        request_id: &'a str,
+    ) -> BatchResult<impl Serialize + 'a> {
+        let status = self.code.row().status;
+        BatchResult {
+            status: if self.is_softened() { 200 } else { status },
+            body: self.body(operation, request_id),
+            log_index: self.log_index,
+            retry_after_s: self.retry_after,
+            advice: None,
+        }
+    }
+
     pub(crate) fn respond(self, operation: LockOperation, request_id: &str) -> Response<Body> {
         let row = self.code.row();
         let body = json_bytes(&self.body(operation, request_id));
-        let softened = self.is_soft && row.is_soft;
+        let (softened, refuses_key) = (self.is_softened(), self.refuses_key());
         let status = StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = Response::new(Body::from(body));
         if !softened {
@@ -193,7 +219,7 @@ impl Problem {
         if self.closes {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        if refuses_key {
             response.extensions_mut().insert(KeyRefused);
         }
         response

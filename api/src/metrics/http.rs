@@ -18,6 +18,8 @@ pub(crate) enum Operation {
     Extend,
     Release,
     Session,
+    /// A batch as a whole. Each of its operations is also counted, under its own label.
+    Batch,
     Events,
     Read,
     Keys,
@@ -27,17 +29,22 @@ pub(crate) enum Operation {
 }
 
 /// The label values, in the order of [`Operation`].
-const OPERATIONS: [&str; 9] = [
-    "acquire", "extend", "release", "session", "events", "read", "keys", "admin", "other",
+const OPERATIONS: [&str; 10] = [
+    "acquire", "extend", "release", "session", "batch", "events", "read", "keys", "admin", "other",
 ];
 
 impl Operation {
+    pub(crate) fn label(self) -> &'static str {
+        OPERATIONS[self as usize]
+    }
+
     pub(crate) fn of(operation: LockOperation, path: &str) -> Self {
         match operation {
             LockOperation::Acquire => Self::Acquire,
             LockOperation::Extend => Self::Extend,
             LockOperation::Release => Self::Release,
             LockOperation::Other if path.starts_with("/v1/sessions") => Self::Session,
+            LockOperation::Other if path == "/v1/batch" => Self::Batch,
             LockOperation::Other if path == "/v1/events" => Self::Events,
             LockOperation::Other if path.starts_with("/v1/") => Self::Read,
             LockOperation::Other if path == "/api-key" => Self::Keys,
@@ -54,6 +61,8 @@ pub(crate) enum Outcome {
     Ok {
         waited: bool,
     },
+    /// An acquire of a batch has to wait for its lock.
+    Queued,
     Failed(Code),
     /// The client disconnected before the response.
     Disconnected,
@@ -61,7 +70,8 @@ pub(crate) enum Outcome {
 
 const OK: usize = 0;
 const DISCONNECTED: usize = 1;
-const OUTCOMES: usize = Code::ALL.len() + 2;
+const QUEUED: usize = 2;
+const OUTCOMES: usize = Code::ALL.len() + 3;
 
 pub(crate) struct HttpMetrics {
     requests: [[AtomicU64; OUTCOMES]; OPERATIONS.len()],
@@ -80,7 +90,8 @@ impl HttpMetrics {
                 OK
             }
             Outcome::Disconnected => DISCONNECTED,
-            Outcome::Failed(code) => code as usize + 2,
+            Outcome::Queued => QUEUED,
+            Outcome::Failed(code) => code as usize + 3,
         };
         self.requests[operation as usize][number].fetch_add(1, Ordering::Relaxed);
     }
@@ -90,7 +101,7 @@ impl HttpMetrics {
             // Two variants of `Code` share one label, so their counts are summed.
             let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
             let codes = Code::ALL.iter().map(|code| code.row().code);
-            let names = ["ok", "disconnected"].into_iter().chain(codes);
+            let names = ["ok", "disconnected", "queued"].into_iter().chain(codes);
             for (name, count) in names.zip(outcomes) {
                 *counts.entry(name).or_default() += count.load(Ordering::Relaxed);
             }
@@ -126,6 +137,7 @@ mod tests {
     fn every_operation_has_its_name() {
         for (path, name) in [
             ("/v1/sessions/evs_1", "session"),
+            ("/v1/batch", "batch"),
             ("/v1/events", "events"),
             ("/v1/locks", "read"),
             ("/api-key", "keys"),

@@ -47,7 +47,7 @@ metrics! {
     WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
     LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, from 0 to 1",
     LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "Wait time of the acquires granted through this node",
-    REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests, by outcome: ok, disconnected, or the error code",
+    REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests and the operations of batches, by outcome: ok, queued, disconnected, or the error code",
     REQUEST_DURATION = "evermind_http_request_duration_seconds" Histogram ["operation"] "Latency of successful requests, excluding acquires that waited for their lock",
     DISK_SYNC = "evermind_disk_sync_seconds" Histogram [] "Latency of disk syncs; every lock operation waits for one",
     DISK_STALLED = "evermind_disk_stalled" Gauge [] "1 if a write to the data directory has been pending for 3 s or longer; the node is then not ready and gives up leadership",

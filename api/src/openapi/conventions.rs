@@ -47,7 +47,8 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
     }
     let by_status = by_status(&names);
     let kind = Kind {
-        has_soft_fail: operation.request_body.is_some(),
+        // In a batch, `softFail` applies to one operation.
+        has_soft_fail: operation.request_body.is_some() && path != "/v1/batch",
         is_logged: by_status.contains_key(&504),
     };
     let responses = &mut operation.responses.responses;

@@ -3,7 +3,9 @@
 use evermind_protocol as protocol;
 use evermind_protocol::Code;
 use serde_json::Value;
-use utoipa::openapi::schema::{KnownFormat, Object, OneOfBuilder, Schema, SchemaFormat, Type};
+use utoipa::openapi::schema::{
+    ArrayBuilder, KnownFormat, Object, OneOfBuilder, Schema, SchemaFormat, Type,
+};
 use utoipa::openapi::{Ref, RefOr};
 use utoipa::{PartialSchema, ToSchema};
 
@@ -43,6 +45,20 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::Extended>(),
         of::<protocol::ReleaseRequest>(),
         of::<protocol::Released>(),
+        (
+            "BatchRequest".to_owned(),
+            batch("BatchOperation", "The operations of a batch."),
+        ),
+        of::<protocol::BatchOperation>(),
+        of::<protocol::BatchOp>(),
+        (
+            "BatchResponse".to_owned(),
+            batch(
+                "BatchResult",
+                "The results of a batch, in the order of its operations.",
+            ),
+        ),
+        of::<protocol::BatchResult>(),
         of::<protocol::LockInfo>(),
         of::<protocol::SharedHolder>(),
         of::<protocol::SessionRequest>(),
@@ -96,6 +112,15 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::LockHolder>(),
         of::<protocol::BlockingWaiter>(),
     ]
+}
+
+fn batch(element: &str, about: &str) -> RefOr<Schema> {
+    let array = ArrayBuilder::new()
+        .items(Ref::from_schema_name(element))
+        .min_items(Some(1))
+        .max_items(Some(protocol::BATCH_OPERATIONS_MAX))
+        .description(Some(about));
+    array.into()
 }
 
 fn locks_page_or_lock() -> RefOr<Schema> {

@@ -72,7 +72,10 @@ fn every_request_rejects_unknown_fields() {
     let operations = paths.flat_map(|item| item.as_object().unwrap().values());
     let body = "/requestBody/content/application~1json/schema/$ref";
     for name in operations.filter_map(|operation| operation.pointer(body)?.as_str()) {
-        let schema = document.pointer(&name[1..]).unwrap();
+        let mut schema = document.pointer(&name[1..]).unwrap();
+        if let Some(element) = schema["items"]["$ref"].as_str() {
+            schema = document.pointer(&element[1..]).unwrap();
+        }
         assert_eq!(schema["additionalProperties"], false, "{name}");
     }
 }

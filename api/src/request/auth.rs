@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use evermind_lock::command::{KeyHash, KeyId};
 use evermind_lock::licence::FoundKey;
+use evermind_lock::names::Key;
 use evermind_lock::outcome::Refusal;
 use evermind_lock::table::LockTable;
 use evermind_protocol::Code;
@@ -39,6 +40,14 @@ pub(crate) enum Authentication {
 }
 
 impl Authentication {
+    /// Returns the request's API key, or the deferred error.
+    pub(crate) fn key(&self) -> Result<&FoundKey, Problem> {
+        match self {
+            Authentication::Admitted(admitted) => Ok(&admitted.caller),
+            Authentication::Deferred(problem) => Err(problem.clone()),
+        }
+    }
+
     pub(crate) fn admitted(self) -> Result<Admitted, Problem> {
         match self {
             Authentication::Admitted(admitted) => Ok(admitted),
@@ -139,6 +148,16 @@ pub(crate) async fn find_key<B: Backend, T>(
 pub(crate) fn check_key<B: Backend>(state: &AppState<B>, key: KeyId) -> Result<(), Problem> {
     let checked = state.find_local(|table| Some(table.check_key(key)));
     Ok(checked.unwrap_or(Err(Refusal::Unauthorized))?)
+}
+
+/// Returns the prefix of the caller's API key; empty if it has none. A response must not contain
+/// any lock key outside this prefix.
+pub(crate) fn prefix_of(caller: &FoundKey) -> &str {
+    let prefix = caller
+        .terms
+        .as_ref()
+        .and_then(|terms| terms.prefix.as_ref());
+    prefix.map_or("", Key::as_str)
 }
 
 /// Checks the admin token of a request, and returns its name.

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
-use evermind_protocol::Code;
+use evermind_protocol::{BODY_BYTES_MAX, Code};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, EXPECT};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
 
 use super::timeout::poll_or_timeout;
 use crate::contract::problem::Problem;
-use crate::limits::{BODY_BYTES_MAX, DISCARD_BYTES_MAX};
+use crate::limits::DISCARD_BYTES_MAX;
 
 /// Returns the whole body of `request`, or fails with 415, 413 or 408.
 pub(crate) async fn take(request: Request<Body>, timeout: Duration) -> Result<Bytes, Problem> {

@@ -78,7 +78,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
 
 /// An extractor like [`Keeper`], except that the error for an inactive licence is deferred until
 /// the body is read. The body's `softFail` field can then change the error's HTTP status.
-pub(crate) struct SoftKeeper(Authentication);
+pub(crate) struct SoftKeeper(pub(crate) Authentication);
 
 impl SoftKeeper {
     pub(crate) fn admitted(self) -> Result<Keeper, Problem> {

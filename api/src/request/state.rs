@@ -10,6 +10,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::access::{Access, MetricsAccess};
+use crate::admission::batch_pool::BatchPool;
 use crate::admission::browsers::Browsers;
 use crate::admission::pages::Pages;
 use crate::admission::rate_limit::{AddressRate, AuditedRate, LicenceRate};
@@ -38,6 +39,7 @@ pub(crate) struct AppState<B> {
     pub(crate) audited_rate: AuditedRate,
     pub(crate) refusal_log: RefusalLog,
     pub(crate) shares: Arc<Shares>,
+    pub(crate) batch_pool: Arc<BatchPool>,
     pub(crate) pages: Arc<Pages>,
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
@@ -94,6 +96,7 @@ impl<B: Backend> AppState<B> {
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
             shares: Arc::new(Shares::new(limits.connections_max)),
+            batch_pool: Arc::default(),
             pages: Arc::default(),
             time_shares: TimeShares::new(),
             waits_end: StopSignal::default(),

@@ -52,23 +52,24 @@ impl<P: PendingAcquire> Deliver for P {
     }
 }
 
-/// A response body that calls [`PendingAcquire::delivered`] when hyper takes its data for writing.
-pub(crate) struct DeliveryBody<P> {
-    response: Option<(Bytes, P)>,
+/// A response body that calls `delivered` when hyper takes its data for writing. If the response is
+/// never written, `delivered` is dropped, and with it the acquires that it owns.
+pub(crate) struct DeliveryBody<F> {
+    response: Option<(Bytes, F)>,
 }
 
-impl<P> DeliveryBody<P> {
-    pub(crate) fn new(bytes: Bytes, pending: P) -> Self {
+impl<F> DeliveryBody<F> {
+    pub(crate) fn new(bytes: Bytes, delivered: F) -> Self {
         Self {
-            response: Some((bytes, pending)),
+            response: Some((bytes, delivered)),
         }
     }
 }
 
 // No field is ever pinned.
-impl<P> Unpin for DeliveryBody<P> {}
+impl<F> Unpin for DeliveryBody<F> {}
 
-impl<P: PendingAcquire> Body for DeliveryBody<P> {
+impl<F: FnOnce()> Body for DeliveryBody<F> {
     type Data = Bytes;
     type Error = std::convert::Infallible;
 
@@ -76,8 +77,8 @@ impl<P: PendingAcquire> Body for DeliveryBody<P> {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        Poll::Ready(self.response.take().map(|(bytes, pending)| {
-            pending.delivered();
+        Poll::Ready(self.response.take().map(|(bytes, delivered)| {
+            delivered();
             Ok(Frame::data(bytes))
         }))
     }

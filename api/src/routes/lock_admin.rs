@@ -18,13 +18,14 @@ use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::read::{check_terms, held_lock, prefix_of};
+use super::read::{check_terms, held_lock};
 use crate::backend::Backend;
 use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LockQuery, LocksQuery, WaitersQuery};
+use crate::request::auth::prefix_of;
 use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
 #[cfg(test)]
 use crate::request::parameters as param;

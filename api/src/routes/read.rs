@@ -22,7 +22,7 @@ use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{LockQuery, LocksQuery};
 use crate::contract::refusals::reserved;
-use crate::request::auth::check_key;
+use crate::request::auth::{check_key, prefix_of};
 use crate::request::extract::{LockPath, Query, Reader};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -86,16 +86,6 @@ pub(super) fn held_lock(table: &LockTable, resource: &Resource) -> Result<LockVi
             None => free,
         }
     })
-}
-
-/// Returns the prefix of the caller's API key; empty if it has none. A response must not contain
-/// any lock key outside this prefix.
-pub(super) fn prefix_of(caller: &FoundKey) -> &str {
-    let prefix = caller
-        .terms
-        .as_ref()
-        .and_then(|terms| terms.prefix.as_ref());
-    prefix.map_or("", Key::as_str)
 }
 
 /// Checks that the caller's API key has `permission` for the lock `key`. For a read, this is the

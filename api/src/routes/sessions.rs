@@ -4,20 +4,18 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, SessionCommand, SessionId, SessionStep};
-use evermind_lock::outcome::{Outcome, Refusal};
-use evermind_protocol::{Session, SessionIdRequest, SessionRequest};
+use evermind_lock::command::{SessionId, SessionStep};
+use evermind_protocol::{Session, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
 use super::audit::Sender;
-use super::read::prefix_of;
 use super::session_admin::force_close;
-use crate::backend::{Backend, Condition};
-use crate::contract::encode::json;
-use crate::contract::idempotency::idempotency;
-use crate::contract::ids::parse_session;
+use crate::backend::Backend;
+use crate::contract::idempotency::{RetryHeaders, idempotency};
 use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
+use crate::operations;
+use crate::operations::reply::Reply;
 use crate::request::extract::{Keeper, Principal, Reader, SessionPath, SoftKeeper, TargetSession};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -52,7 +50,7 @@ pub(crate) async fn open<B: Backend>(
         let mut id = SessionId([0; 16]);
         getrandom::fill(&mut id.0)?;
         let idempotency = idempotency(
-            &headers,
+            RetryHeaders::of(&headers)?,
             || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
             || state.cluster_ms(),
         )?;
@@ -110,13 +108,8 @@ async fn by_body<B: Backend>(
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let SessionIdRequest { session, soft_fail } = decode::body_with_secrets(&bytes)?;
-    let decided = match (keeper.admitted(), parse_session(&session)) {
-        (Err(problem), _) => Err(problem),
-        (Ok(keeper), Some(id)) => decide(state, &keeper, id, step).await,
-        (Ok(_), None) => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
-    };
-    decided.map_err(|problem| problem.soften(soft_fail))
+    let reply = operations::session::decide_by_body(state, &keeper.0, &bytes, step).await?;
+    Ok(response(&reply))
 }
 
 /// Keep a session alive (discouraged)
@@ -173,29 +166,13 @@ async fn decide<B: Backend>(
     id: SessionId,
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
-    let is_keep_alive = step == SessionStep::KeepAlive;
-    let command = Action::Session(Box::new(SessionCommand {
-        caller: admitted.caller.id,
-        id,
-        step,
-    }));
-    let open = |id, expires_in_ms| {
-        let report = state.find_local(|table| table.session_report(id));
-        let prefix = prefix_of(&admitted.caller);
-        json(&Session {
-            prefer_other_node: is_keep_alive && state.backend.is(Condition::SheddingKeepAlives),
-            ..session::reply(id, expires_in_ms, report.as_ref(), prefix)
-        })
-    };
-    let reply = |outcome| match outcome {
-        Outcome::SessionOpen { expires_in_ms } => Ok(open(id, expires_in_ms)),
-        Outcome::SessionOpenedBefore { id, expires_in_ms } => Ok(open(id, expires_in_ms)),
-        other => respond::done(other),
-    };
-    respond::write(
-        state,
-        state.backend.decide_for(&admitted.caller.identity, command),
-        reply,
-    )
-    .await
+    let reply = operations::session::decide(state, &admitted.caller, id, step).await?;
+    Ok(response(&reply))
+}
+
+fn response(reply: &Reply<Option<Session>>) -> Response<Body> {
+    match reply.body {
+        Some(_) => reply.respond(Body::from),
+        None => respond::decided(reply.log_index, respond::no_content()),
+    }
 }

@@ -1,6 +1,7 @@
-//! Writes one log line for each request, including failed and abandoned requests.
+//! Writes one log line for each request, including failed and abandoned requests, and for each
+//! operation of a batch.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use evermind_protocol::Code;
 use evermind_raft::log_throttle::LogThrottle;
@@ -8,6 +9,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 
 use crate::contract::problem::LockOperation;
 use crate::metrics::http::{HttpMetrics, Operation, Outcome};
+use crate::routes::batch::results::BatchOutcomes;
 use crate::routes::delivery::WaitedGrant;
 
 /// Throttles the "request failed" warning, which every request would log during a quorum loss.
@@ -83,16 +85,23 @@ impl<'a> AccessLog<'a> {
                 waited: extensions.get::<WaitedGrant>().is_some(),
             },
         };
+        if self.operation == Operation::Batch
+            && let Some(BatchOutcomes(outcomes)) = extensions.get()
+        {
+            let elapsed = self.started.elapsed();
+            for (operation, outcome, status) in outcomes {
+                self.metrics.count(*operation, *outcome, elapsed);
+                let status = StatusCode::from_u16(*status).ok();
+                self.write(Some(operation.label()), status, elapsed);
+            }
+        }
         self.id.clone()
     }
-}
 
-impl Drop for AccessLog<'_> {
-    fn drop(&mut self) {
-        let elapsed = self.started.elapsed();
-        self.metrics.count(self.operation, self.outcome, elapsed);
+    /// Writes one line. `operation` is set for an operation of a batch.
+    fn write(&self, operation: Option<&str>, status: Option<StatusCode>, elapsed: Duration) {
         let (method, request_id) = (&self.method, self.id());
-        match self.status {
+        match status {
             // The node already logs changes of its readiness.
             Some(status) if status.is_server_error() && self.uri.path() != "/readyz" => {
                 let throttle = match status {
@@ -104,15 +113,23 @@ impl Drop for AccessLog<'_> {
                     return;
                 };
                 let status = status.as_u16();
-                tracing::warn!(%method, route = self.route(), status, times, ?elapsed, request_id, "request failed; logged at most once a minute");
+                tracing::warn!(%method, route = self.route(), operation, status, times, ?elapsed, request_id, "request failed; logged at most once a minute");
             }
             Some(status) => {
                 let status = status.as_u16();
-                tracing::debug!(%method, route = self.route(), status, ?elapsed, request_id, "request answered");
+                tracing::debug!(%method, route = self.route(), operation, status, ?elapsed, request_id, "request answered");
             }
             None => {
-                tracing::debug!(%method, route = self.route(), ?elapsed, request_id, "client disconnected");
+                tracing::debug!(%method, route = self.route(), operation, ?elapsed, request_id, "client disconnected");
             }
         }
+    }
+}
+
+impl Drop for AccessLog<'_> {
+    fn drop(&mut self) {
+        let elapsed = self.started.elapsed();
+        self.metrics.count(self.operation, self.outcome, elapsed);
+        self.write(None, self.status, elapsed);
     }
 }

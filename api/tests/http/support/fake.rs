@@ -198,6 +198,9 @@ impl PendingAcquire for FakeAcquire {
         self.fake.outcome(self.action.clone()).await.map(decided)
     }
 
+    /// The fake node always reports `Queued`.
+    fn report_queued(&mut self) {}
+
     fn delivered(mut self) {
         self.delivered = true;
     }

@@ -4,6 +4,7 @@ mod resumption;
 #[cfg(test)]
 mod tests;
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ pub struct Acquisition {
     holder: Holder,
     /// The data needed to requeue this acquire; `None` if it does not wait for a busy lock.
     resumable: Option<Resumable>,
+    reports_queued: bool,
 }
 
 enum Stage {
@@ -83,6 +85,7 @@ impl Acquisition {
         let since = state.clock.since_boot();
         let mut acquisition = Self {
             stage: Stage::Ended,
+            reports_queued: false,
             resource,
             holder: acquire.holder.clone(),
             resumable: (acquire.window_ms > 0).then(|| Resumable {
@@ -143,6 +146,12 @@ impl Acquisition {
         OperationHandle::submit(state, action, permit, rest, send_within, attachment).ok()
     }
 
+    /// Makes [`decision`](Self::decision) also return when the request joins the lock's queue, with
+    /// [`Outcome::Queued`]. The request stays in the queue, and can be granted, until it is dropped.
+    pub fn report_queued(&mut self) {
+        self.reports_queued = true;
+    }
+
     /// Waits until the lock is granted or refused. Cancel-safe; do not call again after it returns.
     ///
     /// # Errors
@@ -160,7 +169,16 @@ impl Acquisition {
                 Stage::Refused(error) => return Err(error.clone()),
                 Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
             };
-            let answer = operation.decision().await;
+            let (state, sequence) = (Arc::clone(operation.state()), operation.id().sequence);
+            let queued = poll_fn(|cx| state.operations.lock().poll_queued(sequence, cx));
+            let answer = tokio::select! {
+                biased;
+                answer = operation.decision() => answer,
+                log_index = queued, if self.reports_queued => {
+                    let outcome = Outcome::Queued;
+                    return Ok(Decision { log_index, outcome });
+                }
+            };
             // A resume without effect keeps the earlier outcome of the wait. Its own error,
             // "nothing was done", would be false for the wait.
             if (operation.had_no_effect(&answer) || hides_unknown(&answer, before.as_ref()))
@@ -168,7 +186,6 @@ impl Acquisition {
             {
                 break before;
             }
-            let state = Arc::clone(operation.state());
             match self.resume(&state, &answer) {
                 Some(operation) => {
                     self.stage = Stage::Open {

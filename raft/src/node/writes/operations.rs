@@ -15,6 +15,7 @@ mod applied;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use evermind_lock::command::{Action, Attachment, Command, KeyId, NodeId, OpId, Operation};
@@ -54,6 +55,8 @@ struct OpenOperation {
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
     permit: Permit,
+    /// The task to wake when this acquire joins the queue of its lock.
+    on_queued: Option<Waker>,
 }
 
 impl OpenOperation {
@@ -74,6 +77,8 @@ impl OpenOperation {
 struct Wait {
     attachment: Attachment,
     key: KeyId,
+    /// The index of the log entry that queued the acquire.
+    log_index: u64,
     caller: oneshot::Sender<Answer>,
     /// True if this node may have missed the result of this queued acquire, because it installed a
     /// snapshot or because a resend of the acquire was deduplicated.
@@ -174,6 +179,7 @@ impl Operations {
             caller,
             attachment: None,
             permit: Permit::default(),
+            on_queued: None,
         }));
         id
     }
@@ -192,6 +198,16 @@ impl Operations {
         if let Some(open) = self.slot(sequence) {
             open.permit = permit;
         }
+    }
+
+    /// Resolves when an acquire waits in the queue of its lock, with the index of the log entry
+    /// that queued it. Never resolves for an operation that has finished.
+    pub(crate) fn poll_queued(&mut self, sequence: u64, cx: &Context<'_>) -> Poll<u64> {
+        if let Some(open) = self.slot(sequence) {
+            open.on_queued = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        (self.waits.get(&sequence)).map_or(Poll::Pending, |wait| Poll::Ready(wait.log_index))
     }
 
     /// Returns the command for an operation, and marks the operation as sent to `leader`. Returns

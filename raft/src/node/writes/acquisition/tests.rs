@@ -187,3 +187,19 @@ async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
     state.caught_up();
     assert!(matches!(refusal().await, NodeError::NotUpgraded));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
+    let (state, _queue) = testing::state();
+    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
+    acquisition.report_queued();
+    let deciding = tokio::spawn(async move { (acquisition.decision().await, acquisition) });
+    tokio::task::yield_now().await;
+    let began = tokio::time::Instant::now();
+    (state.operations.lock()).decided(id(1), &queued(), &mut FollowUps::default());
+    let (answer, acquisition) = deciding.await.unwrap();
+    assert_eq!((answer, began.elapsed()), (Ok(queued()), Duration::ZERO));
+    assert!(!state.operations.lock().has_open());
+    drop(acquisition);
+    assert!(state.operations.lock().has_open(), "it leaves the queue");
+}

@@ -60,10 +60,14 @@ impl Operations {
             let wait = Wait {
                 attachment,
                 key: acquire.caller,
+                log_index: decision.log_index,
                 caller,
                 is_unconfirmed,
             };
             self.waits.insert(sequence, wait);
+            if let Some(task) = open.on_queued {
+                task.wake();
+            }
             return;
         }
         // 4. Answer the caller. If it has disconnected just now, release the lock.

@@ -95,6 +95,33 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/batch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Send many operations at once
+         * @description Takes 1 to 256 acquires, extends, releases and keep-alives, in at most 64 KiB. Each behaves like
+         *     a concurrent single request: a batch is not atomic, and its operations take effect in any order.
+         *     The response has their results, in the order of the request. An invalid operation fails alone.
+         *     If the whole request fails, no operation was executed.
+         *
+         *     A batch never waits for a lock. An acquire that has to wait gets the status 202. It keeps its
+         *     queue position if the client repeats it at `/lock/acquire` within 1 s. After a lost response,
+         *     repeat each operation with its own `operation` or `idempotencyKey`.
+         */
+        post: operations["batch"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/locks": {
         parameters: {
             query?: never;
@@ -1358,6 +1385,77 @@ export interface components {
         AuditPage: {
             /** @description The events, oldest first. */
             events: components["schemas"]["AuditEvent"][];
+        };
+        /**
+         * @description The single request that an operation of a batch stands for: `/lock/acquire`, `/lock/extend`,
+         *     `/lock/release` or `/v1/sessions/keepalive`.
+         * @enum {string}
+         */
+        BatchOp: "acquire" | "extend" | "release" | "keepAlive";
+        /**
+         * @description One operation of a batch. To deduplicate retries, set either `idempotencyKey`, or both `client`
+         *     and `operation`. A keep-alive ignores all three.
+         * @example {
+         *       "body": {
+         *         "key": "nightly-report",
+         *         "lease": 30000
+         *       },
+         *       "op": "acquire"
+         *     }
+         */
+        BatchOperation: {
+            /** @description The type of the operation. */
+            op: components["schemas"]["BatchOp"];
+            /**
+             * @description The body of the single request: an `AcquireRequest`, `ExtendRequest`, `ReleaseRequest` or
+             *     `SessionIdRequest`.
+             */
+            body: {
+                [key: string]: unknown;
+            };
+            /** @description The value of the single request's `Evermind-Client` header: 32 hexadecimal digits. */
+            client?: string | null;
+            /**
+             * @description The value of the single request's `Evermind-Operation` header:
+             *     `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`.
+             */
+            operation?: string | null;
+            /** @description The value of the single request's `Idempotency-Key` header. */
+            idempotencyKey?: string | null;
+        };
+        /** @description The operations of a batch. */
+        BatchRequest: components["schemas"]["BatchOperation"][];
+        /** @description The results of a batch, in the order of its operations. */
+        BatchResponse: components["schemas"]["BatchResult"][];
+        /**
+         * @description The result of one operation of a batch: the status, body and headers of the response to the
+         *     single request.
+         */
+        BatchResult: {
+            /**
+             * Format: int32
+             * @description The HTTP status of the single response, or 202 for an acquire that has to wait for the lock.
+             *     After 202, send the acquire to `/lock/acquire` within 1 s, with the same body and the same
+             *     `operation` or `idempotencyKey`. It then keeps its queue position.
+             */
+            status: number;
+            /** @description The body of the single response. With status 202 it is `{"queued":true}`. */
+            body: {
+                [key: string]: unknown;
+            };
+            /**
+             * Format: int64
+             * @description The `Evermind-Log-Index` header: the index of the Raft log entry that produced the result.
+             *     Absent if the operation did not reach the log, or if its outcome is unknown.
+             */
+            logIndex?: number | null;
+            /**
+             * Format: int64
+             * @description The `Retry-After` header: the time to wait before a retry, in seconds.
+             */
+            retryAfter?: number | null;
+            /** @description The `Evermind-Advice` header of a grant: a recommended lease in ms, such as `lease=30000`. */
+            advice?: string | null;
         };
         /** @description The waiting request that is the cause of an error response. */
         BlockingWaiter: {
@@ -3810,6 +3908,43 @@ export interface operations {
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    batch: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BatchRequest"];
+            };
+        };
+        responses: {
+            /** @description The result of each operation */
+            200: {
+                headers: {
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BatchResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            408: components["responses"]["RequestTimeout"];
+            413: components["responses"]["BodyTooLarge"];
+            415: components["responses"]["UnsupportedMediaType"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
         };
     };
     listLocks: {

@@ -1,0 +1,166 @@
+//! Limits the operations that batches have in progress on this node.
+//!
+//! Connections bound single requests. Without this pool, 256 connections could use up the node's
+//! [`OPEN_OPERATIONS_MAX`] open operations with batches.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use evermind_lock::limits::OPEN_OPERATIONS_MAX;
+use evermind_lock::names::IdentityId;
+use evermind_protocol::Code;
+use evermind_raft::shares::{RESERVED_SLOTS, has_room};
+use parking_lot::Mutex;
+
+use super::Purpose;
+use crate::contract::problem::Problem;
+
+/// The number of batched acquires that identities share. Extends, releases and keep-alives share as
+/// many again, so that acquires cannot displace them.
+const SHARED_MAX: usize = 16_384;
+
+// 20,000 operations remain for 10,000 single requests and their cancellations.
+const _: () = assert!(2 * (SHARED_MAX + RESERVED_SLOTS) as u64 + 20_000 <= OPEN_OPERATIONS_MAX);
+
+/// A number of operations for each class: [`ACQUIRES`] and [`KEEPS`].
+type Counts = [usize; 2];
+/// Acquires, and operations of an unknown type.
+const ACQUIRES: usize = 0;
+/// Extends, releases and keep-alives.
+const KEEPS: usize = 1;
+
+/// Counts the operations of batches, from their arrival until their results are written.
+#[derive(Default)]
+pub(crate) struct BatchPool(Mutex<InUse>);
+
+#[derive(Default)]
+struct InUse {
+    all: Counts,
+    by_identity: HashMap<IdentityId, Counts>,
+}
+
+/// The operations of one batch in the pool. Dropping the reservation removes them.
+pub(crate) struct Reservation {
+    pool: Arc<BatchPool>,
+    identity: IdentityId,
+    counts: Counts,
+}
+
+/// An encoded response, which keeps its reservation until it is written to the socket.
+struct ReservedBytes {
+    bytes: Vec<u8>,
+    _reservation: Reservation,
+}
+
+impl BatchPool {
+    /// Returns an empty reservation for a batch of `identity`.
+    pub(crate) fn reservation(self: &Arc<Self>, identity: &IdentityId) -> Reservation {
+        Reservation {
+            pool: Arc::clone(self),
+            identity: identity.clone(),
+            counts: Counts::default(),
+        }
+    }
+}
+
+impl Reservation {
+    /// Adds one operation, or fails with 429 if the identity has used up its share.
+    pub(crate) fn add(&mut self, purpose: Purpose) -> Result<(), Problem> {
+        let class = if purpose == Purpose::Keep {
+            KEEPS
+        } else {
+            ACQUIRES
+        };
+        let mut in_use = self.pool.0.lock();
+        let InUse { all, by_identity } = &mut *in_use;
+        let own = by_identity.entry(self.identity.clone()).or_default();
+        if !has_room(own[class], all[class], SHARED_MAX, RESERVED_SLOTS) {
+            return Err(Problem::new(
+                Code::RateLimited,
+                "this identity has too many batched operations in progress on this node: send fewer at once, or use another node",
+            ));
+        }
+        for counts in [own, all, &mut self.counts] {
+            counts[class] += 1;
+        }
+        Ok(())
+    }
+
+    /// Moves `count` of the reserved acquires to a new reservation.
+    pub(crate) fn split_off_acquires(&mut self, count: usize) -> Self {
+        let mut other = self.pool.reservation(&self.identity);
+        self.counts[ACQUIRES] -= count;
+        other.counts[ACQUIRES] = count;
+        other
+    }
+
+    /// Ties the reservation to `bytes`, so that it lasts until they are written to the socket.
+    pub(crate) fn hold(self, bytes: Vec<u8>) -> Bytes {
+        Bytes::from_owner(ReservedBytes {
+            bytes,
+            _reservation: self,
+        })
+    }
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut in_use = self.pool.0.lock();
+        let InUse { all, by_identity } = &mut *in_use;
+        let Some(own) = by_identity.get_mut(&self.identity) else {
+            return;
+        };
+        for (class, count) in self.counts.into_iter().enumerate() {
+            own[class] -= count;
+            all[class] -= count;
+        }
+        if *own == Counts::default() {
+            by_identity.remove(&self.identity);
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    fn fill(pool: &Arc<BatchPool>, tenant: usize, purpose: Purpose) -> Reservation {
+        let mut reservation = pool.reservation(&IdentityId::new(&tenant.to_string()).unwrap());
+        while reservation.add(purpose).is_ok() {}
+        reservation
+    }
+
+    #[test]
+    fn greedy_identities_leave_room_for_releases_and_for_a_newcomer() {
+        let pool = Arc::default();
+        let acquires: Vec<_> = (0..100).map(|n| fill(&pool, n, Purpose::Acquire)).collect();
+        assert_eq!(acquires[0].counts, [SHARED_MAX / 2, 0]);
+        assert_eq!(acquires[1].counts, [SHARED_MAX / 4, 0]);
+        assert_eq!(acquires[99].counts, [1, 0]);
+        assert_eq!(fill(&pool, 0, Purpose::Keep).counts, [0, SHARED_MAX / 2]);
+        drop(acquires);
+        let in_use = pool.0.lock();
+        assert!(in_use.by_identity.is_empty() && in_use.all == [0, 0]);
+    }
+
+    #[test]
+    fn operations_count_while_their_response_or_their_queue_position_exists() {
+        let pool = Arc::default();
+        let mut batch = fill(&pool, 0, Purpose::Acquire);
+        let queued = batch.split_off_acquires(3);
+        let response = batch.hold(Vec::new());
+        assert_eq!(pool.0.lock().all, [SHARED_MAX / 2, 0]);
+        drop(response);
+        assert_eq!(pool.0.lock().all, [3, 0]);
+        drop(queued);
+        assert_eq!(pool.0.lock().all, [0, 0]);
+    }
+}

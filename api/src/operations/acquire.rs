@@ -1,0 +1,280 @@
+//! Decides an acquire.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use evermind_advice::retry_costs::{RetrySettings, Wait};
+use evermind_lock::claim::LockMode;
+use evermind_lock::command::{Acquire, Idempotency};
+use evermind_lock::key_set::KeySet;
+use evermind_lock::licence::FoundKey;
+use evermind_lock::mutant;
+use evermind_lock::names::{Holder, IdentityId, Key, Resource};
+use evermind_lock::outcome::{Decision, Granted, HeldReason, Outcome, Refusal};
+use evermind_protocol::{Code, Grant};
+use serde::Serialize;
+use uuid::{NoContext, Timestamp, Uuid};
+
+use super::holder::{describe_holder, show_terms_in_force};
+use super::reply::Reply;
+use super::window;
+use crate::backend::{Backend, PendingAcquire};
+use crate::contract::lock_replies::{Config, share_fields};
+use crate::contract::lock_requests::AcquireBody;
+use crate::contract::problem::Problem;
+use crate::request::auth::Authentication;
+use crate::request::respond::{self, refused};
+use crate::request::state::AppState;
+
+/// The threshold for detecting hedged acquires: duplicates that a client sends after 1 s without a
+/// response. An acquire that times out at least this long before the end of its maximum wait is
+/// assumed to be such a duplicate, and is omitted from the retry statistics.
+const HEDGE_MIN: Duration = Duration::from_millis(500);
+
+/// The behaviour of an acquire that joins the queue of its lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfQueued {
+    /// It waits until the lock is granted or refused.
+    Wait,
+    /// It returns [`Acquired::Queued`].
+    Report,
+}
+
+/// The body of the result of an acquire that has not failed.
+#[derive(Serialize)]
+#[serde(untagged)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "the large variant is the usual one"
+)]
+pub(crate) enum Acquired {
+    Granted(Grant<Config>),
+    Queued { queued: bool },
+}
+
+/// Acquires a lock. Also returns the acquire in progress: dropping it before
+/// [`PendingAcquire::delivered`] releases the lock, or leaves the queue.
+pub(crate) async fn acquire<B: Backend>(
+    state: &AppState<B>,
+    caller: &Authentication,
+    wanted: &AcquireBody,
+    idempotency: Option<Idempotency>,
+    if_queued: IfQueued,
+) -> Result<(Reply<Acquired>, B::Pending), Problem> {
+    let mut config = config(wanted);
+    let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
+    let caller = match caller.key() {
+        Ok(caller) => caller,
+        Err(problem) => return failed(problem, config),
+    };
+    let window_ms = window::draw(
+        wanted.retry_attempts,
+        wanted.retry_delay_ms,
+        wanted.retry_jitter_ms,
+    );
+    let acquire = Acquire {
+        caller: caller.id,
+        claim: wanted.claim(),
+        holder: config.uuid.clone(),
+        retry_attempts: wanted.retry_attempts,
+        window_ms,
+        fifo: wanted.fifo,
+        idempotency,
+    };
+    let began = Instant::now();
+    let mut pending = (state.backend).acquire(&caller.identity, acquire);
+    let wait_ms = match if_queued {
+        IfQueued::Wait => window_ms,
+        IfQueued::Report => {
+            pending.report_queued();
+            0
+        }
+    };
+    let Decision { log_index, outcome } = match decision(state, &mut pending, wait_ms).await {
+        Ok(decision) => decision,
+        // This drops `pending`: if the lock was granted meanwhile, the grant is released.
+        Err(problem) => return failed(problem, config),
+    };
+    show_limit(state, &caller.identity, &mut config);
+    let reply = match outcome {
+        Outcome::Granted(granted) => {
+            if granted.waited_ms > 0 {
+                let lasted = (window_ms, Some(granted.waited_ms));
+                note_wait(state, caller, &config, lasted, granted.attempts);
+            }
+            Reply {
+                advice: advice(state, &caller.identity, &config.key),
+                body: Acquired::Granted(grant(state, &caller.identity, wanted, granted, config)),
+                log_index,
+            }
+        }
+        Outcome::Queued if if_queued == IfQueued::Report => {
+            Reply::new(log_index, Acquired::Queued { queued: true })
+        }
+        other => {
+            if let Outcome::Refused(Refusal::LockHeld {
+                reason: HeldReason::WindowPassed,
+                attempts,
+                ..
+            }) = &other
+                && began.elapsed() + HEDGE_MIN >= Duration::from_millis(window_ms)
+            {
+                // A shorter wait means that this is a hedged request, whose wait another node has
+                // already counted.
+                note_wait(state, caller, &config, (window_ms, None), *attempts);
+            }
+            let problem = refused(state, log_index, other.clone());
+            let problem = describe_holder(state, &caller.identity, &config, &other, problem);
+            state.refusal_log.note(caller.licence, &problem);
+            if !problem.is_unknown() {
+                // No lock was granted, so there is nothing to release.
+                pending.delivered();
+            }
+            return failed(problem, config);
+        }
+    };
+    Ok((reply, pending))
+}
+
+/// Returns the parameters of an acquire for its response. Generates a uuid if it has none.
+fn config(wanted: &AcquireBody) -> Config {
+    Config {
+        key: wanted.key.clone(),
+        keys: wanted.keys.clone(),
+        lease: wanted.session.is_none().then_some(wanted.lease_ms),
+        retry_attempts: wanted.retry_attempts,
+        retry_delay: wanted.retry_delay_ms,
+        retry_jitter: wanted.retry_jitter_ms,
+        uuid: (wanted.uuid.clone()).unwrap_or_else(new_holder),
+        fifo: wanted.fifo,
+        owner: wanted.owner.clone(),
+        share: share_fields(wanted.lock_mode()),
+        max_hold: wanted.max_hold_ms,
+        lock_delay: (wanted.lock_delay_ms > 0).then_some(wanted.lock_delay_ms),
+    }
+}
+
+/// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable: 42
+/// of its bits come from a counter, and clients can see that counter in their request ids.
+fn new_holder() -> Holder {
+    Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
+}
+
+/// Builds the response body for a grant.
+fn grant<B: Backend>(
+    state: &AppState<B>,
+    identity: &IdentityId,
+    wanted: &AcquireBody,
+    granted: Granted,
+    mut config: Config,
+) -> Grant<Config> {
+    (state.http_metrics.waits).observe(Duration::from_millis(granted.waited_ms));
+    let expires_in = granted.expires_in_ms;
+    mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
+    show_terms_in_force(state, identity, &granted, &mut config);
+    config.uuid = granted.holder;
+    let fence_from = wanted.mode.as_ref().and_then(|_| {
+        let resource = resource(identity, &config.key);
+        fence_from(state, &resource, wanted.lock_mode(), granted.fencing_token)
+    });
+    Grant {
+        acquired: true,
+        lock_acquisition_attempts: granted.attempts,
+        config,
+        message: (),
+        fencing_token: granted.fencing_token,
+        expires_in_ms: expires_in,
+        waited_ms: granted.waited_ms,
+        fence_from,
+    }
+}
+
+/// Waits for the decision of an acquire that may spend `wait_ms` in a queue. Fails with 503 if the
+/// server shuts down first.
+async fn decision<B: Backend>(
+    state: &AppState<B>,
+    pending: &mut B::Pending,
+    wait_ms: u64,
+) -> Result<Decision, Problem> {
+    let bound = state.limits.answer_margin + Duration::from_millis(wait_ms);
+    let deciding = pin!(pending.decision());
+    tokio::select! {
+        biased;
+        decision = respond::decision(bound, deciding) => decision,
+        () = state.waits_end.wait() => Err(Problem::new(
+            Code::Stopping,
+            "this node is stopping: send the request to another node, and use the same uuid to keep your position in the queue",
+        )),
+    }
+}
+
+pub(super) fn resource(identity: &IdentityId, key: &Key) -> Resource {
+    Resource {
+        identity: identity.clone(),
+        key: key.clone(),
+    }
+}
+
+/// Returns the value of `Evermind-Advice`: a recommended lease, if that lease differs significantly
+/// from the lease that clients request for this lock.
+fn advice<B: Backend>(state: &AppState<B>, identity: &IdentityId, key: &Key) -> Option<String> {
+    let resource = state.advises.then(|| resource(identity, key))?;
+    let lease_ms = (state.events.statistics).better_lease_ms(&resource, state.cluster_ms())?;
+    Some(format!("lease={lease_ms}"))
+}
+
+/// Replaces the `limit` in the response if an administrator has overridden the semaphore's limit.
+fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &mut Config) {
+    if config.share.limit.is_some() {
+        let resource = resource(identity, &config.key);
+        let pinned = state.find_local(|table| table.pinned_limit(&resource));
+        config.share.limit = pinned.or(config.share.limit);
+    }
+}
+
+/// Records an acquire's retry settings, wait time and quota usage, from which
+/// `GET /v1/optimize` recommends cheaper settings.
+fn note_wait<B: Backend>(
+    state: &AppState<B>,
+    caller: &FoundKey,
+    config: &Config,
+    (window_ms, waited_ms): (u64, Option<u64>),
+    attempts: u32,
+) {
+    let wait = Wait {
+        identity: &caller.identity,
+        key: &config.key,
+        key_count: config.keys.as_ref().map_or(1, KeySet::count),
+        settings: RetrySettings {
+            attempts: config.retry_attempts,
+            delay_ms: config.retry_delay,
+            jitter_ms: config.retry_jitter,
+        },
+        window_ms,
+        waited_ms,
+        attempts,
+    };
+    state.retry_costs.note(&wait, std::time::Instant::now());
+}
+
+/// Returns the lowest fencing token that a protected resource should accept from now on. Semaphores
+/// have no such token.
+fn fence_from<B: Backend>(
+    state: &AppState<B>,
+    resource: &Resource,
+    share: LockMode,
+    token: u64,
+) -> Option<u64> {
+    match share {
+        LockMode::Exclusive => Some(token),
+        LockMode::Shared => {
+            mutant!(ReaderFencesReaders: return Some(token));
+            mutant!(WriterNotFenced: return Some(1));
+            // If the grant has been released or has expired since, it must not fence off the
+            // remaining readers.
+            let from = state.find_local(|table| table.fence_from(resource, token));
+            Some(from.unwrap_or(0))
+        }
+        LockMode::Permits { .. } => None,
+    }
+}

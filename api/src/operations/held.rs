@@ -1,0 +1,103 @@
+//! Decides an extend or a release.
+
+use std::pin::pin;
+
+use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
+use evermind_lock::key_set::KeySet;
+use evermind_lock::outcome::{Decision, Outcome, Refusal};
+use evermind_lock::view::GrantStatus;
+use evermind_protocol::{Extended, Released};
+
+use super::acquire::resource;
+use super::reply::Reply;
+use crate::backend::Backend;
+use crate::contract::lock_requests::{ExtendBody, ReleaseBody};
+use crate::contract::problem::Problem;
+use crate::contract::refusals::max_hold;
+use crate::request::auth::Authentication;
+use crate::request::respond::{self, refused};
+use crate::request::state::AppState;
+
+pub(crate) async fn extend<B: Backend>(
+    state: &AppState<B>,
+    caller: &Authentication,
+    wanted: ExtendBody,
+    idempotency: Option<Idempotency>,
+) -> Result<Reply<Extended<KeySet>>, Problem> {
+    let soft_fail = wanted.soft_fail;
+    let soften = |problem: Problem| problem.soften(soft_fail);
+    let caller = caller.key().map_err(soften)?;
+    let resource = resource(&caller.identity, &wanted.key);
+    let action = Action::Extend(Extend {
+        caller: caller.id,
+        keys: LockKeys::new(wanted.key, wanted.keys.clone()),
+        holder: wanted.uuid,
+        extend_by_ms: wanted.extend_by_ms,
+        idempotency,
+    });
+    let extending = pin!(state.backend.decide_for(&caller.identity, action));
+    let decision = respond::decision(state.limits.answer_margin, extending).await;
+    let Decision { log_index, outcome } = decision.map_err(soften)?;
+    match outcome {
+        Outcome::Extended {
+            fencing_token,
+            expires_in_ms,
+        } => {
+            let status =
+                state.find_local(|table| Some(table.grant_status(&resource, fencing_token)));
+            let extended = Extended {
+                extended: true,
+                keys: wanted.keys,
+                message: (),
+                expires_in_ms,
+                fencing_token,
+                waiting: match status {
+                    Some(GrantStatus::Sharing { waiting }) => Some(waiting),
+                    _ => None,
+                },
+            };
+            Ok(Reply::new(log_index, extended))
+        }
+        Outcome::Refused(Refusal::MaxHold {
+            left_ms,
+            extendable_ms,
+            writer,
+        }) => {
+            let owner =
+                state.find_local(|table| table.waiter(&resource, writer?)?.description.owner);
+            let problem = max_hold(left_ms, extendable_ms, writer, owner);
+            Err(soften(problem.decided_at(log_index)))
+        }
+        other => Err(soften(refused(state, log_index, other))),
+    }
+}
+
+pub(crate) async fn release<B: Backend>(
+    state: &AppState<B>,
+    caller: &Authentication,
+    wanted: ReleaseBody,
+    idempotency: Option<Idempotency>,
+) -> Result<Reply<Released<KeySet>>, Problem> {
+    let soft_fail = wanted.soft_fail;
+    let soften = |problem: Problem| problem.soften(soft_fail);
+    let caller = caller.key().map_err(soften)?;
+    let action = Action::Release(Release {
+        caller: caller.id,
+        keys: LockKeys::new(wanted.key, wanted.keys.clone()),
+        holder: wanted.uuid,
+        after_ms: wanted.after_ms,
+        idempotency,
+    });
+    let releasing = pin!(state.backend.decide_for(&caller.identity, action));
+    let decision = respond::decision(state.limits.answer_margin, releasing).await;
+    let Decision { log_index, outcome } = decision.map_err(soften)?;
+    if !matches!(outcome, Outcome::Released) {
+        return Err(soften(refused(state, log_index, outcome)));
+    }
+    let released = Released {
+        released: true,
+        keys: wanted.keys,
+        message: (),
+    };
+    Ok(Reply::new(log_index, released))
+}

@@ -1,0 +1,63 @@
+//! Decides the opening, a keep-alive or the closing of a session.
+
+use std::pin::pin;
+
+use evermind_lock::command::{Action, SessionCommand, SessionId, SessionStep};
+use evermind_lock::licence::FoundKey;
+use evermind_lock::outcome::{Decision, Outcome, Refusal};
+use evermind_protocol::{Session, SessionIdRequest};
+
+use super::reply::Reply;
+use crate::backend::{Backend, Condition};
+use crate::contract::ids::parse_session;
+use crate::contract::problem::Problem;
+use crate::contract::{decode, session};
+use crate::request::auth::{Authentication, prefix_of};
+use crate::request::respond::{self, refused};
+use crate::request::state::AppState;
+
+/// Keeps alive or closes the session that `body`, a [`SessionIdRequest`], names.
+pub(crate) async fn decide_by_body<B: Backend>(
+    state: &AppState<B>,
+    caller: &Authentication,
+    body: &[u8],
+    step: SessionStep,
+) -> Result<Reply<Option<Session>>, Problem> {
+    let SessionIdRequest { session, soft_fail } = decode::body_with_secrets(body)?;
+    let decided = match (caller.key(), parse_session(&session)) {
+        (Err(problem), _) => Err(problem),
+        (Ok(caller), Some(id)) => decide(state, caller, id, step).await,
+        (Ok(_), None) => Err(Refusal::SessionNotFound { attempts: 0 }.into()),
+    };
+    decided.map_err(|problem| problem.soften(soft_fail))
+}
+
+/// Applies `step` to the session `id`. Returns the session, or `None` if `step` closed it.
+pub(crate) async fn decide<B: Backend>(
+    state: &AppState<B>,
+    caller: &FoundKey,
+    id: SessionId,
+    step: SessionStep,
+) -> Result<Reply<Option<Session>>, Problem> {
+    let is_keep_alive = step == SessionStep::KeepAlive;
+    let command = Action::Session(Box::new(SessionCommand {
+        caller: caller.id,
+        id,
+        step,
+    }));
+    let deciding = pin!(state.backend.decide_for(&caller.identity, command));
+    let Decision { log_index, outcome } =
+        respond::decision(state.limits.answer_margin, deciding).await?;
+    let (id, expires_in_ms) = match outcome {
+        Outcome::SessionOpen { expires_in_ms } => (id, expires_in_ms),
+        Outcome::SessionOpenedBefore { id, expires_in_ms } => (id, expires_in_ms),
+        Outcome::Done => return Ok(Reply::new(log_index, None)),
+        other => return Err(refused(state, log_index, other)),
+    };
+    let report = state.find_local(|table| table.session_report(id));
+    let session = Session {
+        prefer_other_node: is_keep_alive && state.backend.is(Condition::SheddingKeepAlives),
+        ..session::reply(id, expires_in_ms, report.as_ref(), prefix_of(caller))
+    };
+    Ok(Reply::new(log_index, Some(session)))
+}

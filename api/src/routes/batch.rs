@@ -1,0 +1,167 @@
+//! `POST /v1/batch`: many operations in one request.
+//!
+//! The operations run concurrently on the task of the connection, through the same functions as
+//! single requests. Dropping the handler or its response cancels them, as a disconnect cancels
+//! single requests.
+
+mod request;
+pub(crate) mod results;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use evermind_lock::command::SessionStep;
+use evermind_lock::licence::FoundKey;
+use evermind_lock::mutant;
+use evermind_protocol::{BatchOp, STATUS_QUEUED};
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use http::header::AUTHORIZATION;
+use http::{Request, Response};
+use tokio::task::yield_now;
+
+use self::request::Operation;
+use self::results::{Results, Success, SuccessBody};
+use super::audit::RequestId;
+use crate::admission::Purpose;
+use crate::admission::browsers::Browser;
+use crate::backend::Backend;
+use crate::contract::problem::Problem;
+use crate::operations::acquire::{Acquired, IfQueued, acquire};
+use crate::operations::{held, read, session};
+use crate::request::auth::{Authentication, authenticate};
+use crate::request::body;
+use crate::request::extract::connection;
+use crate::request::state::AppState;
+
+/// The number of operations that a batch starts before it yields to other connections.
+const OPERATIONS_PER_TURN: usize = 64;
+/// The number of response bytes that a batch encodes before it yields to other connections.
+const BYTES_PER_TURN: usize = 32 * 1024;
+
+/// Send many operations at once
+///
+/// Takes 1 to 256 acquires, extends, releases and keep-alives, in at most 64 KiB. Each behaves like
+/// a concurrent single request: a batch is not atomic, and its operations take effect in any order.
+/// The response has their results, in the order of the request. An invalid operation fails alone.
+/// If the whole request fails, no operation was executed.
+///
+/// A batch never waits for a lock. An acquire that has to wait gets the status 202. It keeps its
+/// queue position if the client repeats it at `/lock/acquire` within 1 s. After a lost response,
+/// repeat each operation with its own `operation` or `idempotencyKey`.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/batch", operation_id = "batch", tag = "locks",
+    request_body(content = ref("#/components/schemas/BatchRequest")),
+    responses((status = 200, description = "The result of each operation",
+        body = ref("#/components/schemas/BatchResponse"))),
+    extensions(("x-errors" = json!("NotReady"))),
+))]
+pub(crate) async fn decide<B: Backend>(
+    State(state): State<Arc<AppState<B>>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    // 1. Authenticate. A console login is not valid for lock operations.
+    let (mut head, body) = request.into_parts();
+    if head.extensions.get::<Browser>().is_some() {
+        head.headers.remove(AUTHORIZATION);
+    }
+    let caller = authenticate(&state, &head.headers, connection(&head), Purpose::Batch).await?;
+    let bytes = body::read(&head.headers, body, state.limits.body_timeout).await;
+    let key = caller.key()?;
+
+    // 2. Split the body. A malformed batch counts as one request towards the rate limit.
+    let operations = match &bytes {
+        Ok(bytes) => request::split(bytes),
+        Err(problem) => Err(problem.clone()),
+    };
+    let mut operations = operations.or_else(|problem| {
+        check_rate(&state, key, Purpose::Read)?;
+        Err(problem)
+    })?;
+    mutant!(BatchResultsReversed: operations.reverse());
+
+    // 3. Apply the limits to each operation, valid or not.
+    let mut reservation = state.batch_pool.reservation(&key.identity);
+    for (op, operation) in &mut operations {
+        let purpose = match op {
+            Some(BatchOp::Acquire) => Purpose::Acquire,
+            Some(BatchOp::Extend | BatchOp::Release | BatchOp::KeepAlive) => Purpose::Keep,
+            None => Purpose::Read,
+        };
+        let admitted = check_rate(&state, key, purpose).and_then(|()| reservation.add(purpose));
+        if let Err(problem) = admitted {
+            state.refusal_log.note(key.licence, &problem);
+            *operation = Err(problem);
+        }
+    }
+
+    // 4. Start the operations in order, and encode their results in order.
+    let request_id = head.extensions.get::<RequestId>();
+    let request_id = request_id.and_then(|id| id.0.to_str().ok());
+    let ops = operations.iter().map(|(op, _)| *op).collect();
+    let mut results = Results::new(&state, ops, request_id.unwrap_or_default());
+    let mut running = FuturesOrdered::new();
+    for (started, (_, operation)) in operations.into_iter().enumerate() {
+        if started > 0 && started % OPERATIONS_PER_TURN == 0 {
+            // Polling starts the operations that were added.
+            while let Some(Some(result)) = running.next().now_or_never() {
+                results.push(result);
+            }
+            yield_now().await;
+        }
+        running.push_back(run(&state, &caller, operation));
+    }
+    let mut yielded_at = 0;
+    while let Some(result) = running.next().await {
+        results.push(result);
+        if results.bytes() >= yielded_at + BYTES_PER_TURN {
+            yielded_at = results.bytes();
+            yield_now().await;
+        }
+    }
+    Ok(results.respond(reservation))
+}
+
+fn check_rate<B>(state: &AppState<B>, key: &FoundKey, purpose: Purpose) -> Result<(), Problem> {
+    (state.licence_rate.as_ref()).map_or(Ok(()), |rate| rate.check(key.licence, purpose))
+}
+
+/// Runs one operation until its first decision, for at most [`crate::Limits::answer_margin`].
+async fn run<B: Backend>(
+    state: &AppState<B>,
+    caller: &Authentication,
+    operation: Result<Operation<'_>, Problem>,
+) -> Result<Success<B::Pending>, Problem> {
+    let operation = operation?;
+    let (body, headers) = (operation.body.as_bytes(), Ok(operation.retry_headers()));
+    let result = match operation.op {
+        BatchOp::Acquire => {
+            let (wanted, idempotency) = read::acquire(state, body, headers)?;
+            let (reply, pending) =
+                acquire(state, caller, &wanted, idempotency, IfQueued::Report).await?;
+            let status = match reply.body {
+                Acquired::Granted(_) => 200,
+                Acquired::Queued { .. } => STATUS_QUEUED,
+            };
+            return Ok((reply.result(status, SuccessBody::Acquire), Some(pending)));
+        }
+        BatchOp::Extend => {
+            let (wanted, idempotency) = read::extend(state, body, headers)?;
+            mutant!(BatchedExtendLosesNumber: let idempotency = None);
+            let reply = held::extend(state, caller, wanted, idempotency).await?;
+            reply.result(200, SuccessBody::Extend)
+        }
+        BatchOp::Release => {
+            let (wanted, idempotency) = read::release(state, body, headers)?;
+            let reply = held::release(state, caller, wanted, idempotency).await?;
+            reply.result(200, SuccessBody::Release)
+        }
+        BatchOp::KeepAlive => {
+            let reply =
+                session::decide_by_body(state, caller, body, SessionStep::KeepAlive).await?;
+            reply.result(200, SuccessBody::KeepAlive)
+        }
+    };
+    Ok((result, None))
+}
