@@ -31,8 +31,10 @@ const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Environment variables with credentials. The command sees them only with `--pass-api-key`.
 const CREDENTIALS: &[&str] = &[
     "EVERMIND_API_KEY",
+    "EVERMIND_API_KEY_FILE",
     "EVERMIND_LICENCE_KEY",
     "EVERMIND_ADMIN_TOKEN",
+    "EVERMIND_ADMIN_TOKEN_FILE",
 ];
 
 /// Run a command while holding a lock

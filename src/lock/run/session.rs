@@ -16,6 +16,7 @@ const UNSET: &[&str] = &[
     "EVERMIND_API_KEY_FILE",
     "EVERMIND_LICENCE_KEY",
     "EVERMIND_ADMIN_TOKEN",
+    "EVERMIND_ADMIN_TOKEN_FILE",
 ];
 
 /// Opens a session, runs `command` under the watchdog of `lock run`, and closes the session.

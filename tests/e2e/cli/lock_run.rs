@@ -231,6 +231,21 @@ fn the_command_gets_credentials_only_on_request() {
 }
 
 #[test]
+fn the_command_does_not_get_the_files_of_credentials() {
+    let node = Node::new(obliging);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("secret");
+    std::fs::write(&file, "evk").unwrap();
+    let script = "echo ${EVERMIND_API_KEY_FILE-none} ${EVERMIND_ADMIN_TOKEN_FILE-none}";
+    let mut command = evermind();
+    command.args(["lock", "run", "k", "--url", &node.url]);
+    command.args(["--", "sh", "-c", script]);
+    command.env("EVERMIND_API_KEY_FILE", &file);
+    command.env("EVERMIND_ADMIN_TOKEN_FILE", &file);
+    assert_eq!(run(command, ENDS_WITHIN).stdout, "none none\n");
+}
+
+#[test]
 fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
     let node = Node::new(|path, body| match body["extendBy"].as_u64() {
         Some(8..) => Some((

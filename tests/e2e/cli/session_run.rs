@@ -142,10 +142,12 @@ fn a_keep_alive_is_repeated_at_the_same_address() {
 #[test]
 fn the_command_gets_the_session_and_no_operator_credentials() {
     let node = Node::new(|_, _| Some(alive(15_000)));
-    let script = "echo $EVERMIND_SESSION $EVERMIND_API_KEY ${EVERMIND_ADMIN_TOKEN-none}";
+    let script = "echo $EVERMIND_SESSION $EVERMIND_API_KEY ${EVERMIND_ADMIN_TOKEN-none} \
+        ${EVERMIND_ADMIN_TOKEN_FILE-none}";
     let mut command = evermind();
     command.args(["session", "run", "--api-key", "evk", "--url", &node.url]);
     command.args(["--", "sh", "-c", script]);
     command.env("EVERMIND_ADMIN_TOKEN", "a");
-    assert_eq!(run(command, SOON).stdout, "evs_1 evk none\n");
+    command.env("EVERMIND_ADMIN_TOKEN_FILE", "/a");
+    assert_eq!(run(command, SOON).stdout, "evs_1 evk none none\n");
 }
