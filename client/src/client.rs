@@ -341,7 +341,7 @@ impl Client {
 
     /// Sends a call, with retries and failover, until a node answers it or the client is closed.
     async fn send(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
-        // On the heap, or the future of every caller would take about 20 KB.
+        // On the heap, to keep the future of every caller small. So are the readiness probes below.
         let exchange = Box::pin(self.exchange(call, queued));
         tokio::select! {
             biased;
@@ -355,7 +355,7 @@ impl Client {
         self.nodes.measure();
         let is_creation = call.creates.is_some();
         if is_creation && self.fails_fast {
-            majority::until_ready(&self.nodes).await?;
+            Box::pin(majority::until_ready(&self.nodes)).await?;
         }
         if is_creation && self.endpoints().len() > 1 {
             // Creating a key or licence is never hedged, so first find a node that answers.
@@ -371,7 +371,7 @@ impl Client {
         tokio::select! {
             biased;
             reply = reply => reply,
-            error = majority::lost(&self.nodes) => Err(error),
+            error = Box::pin(majority::lost(&self.nodes)) => Err(error),
         }
     }
 }
