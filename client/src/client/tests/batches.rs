@@ -67,7 +67,7 @@ async fn calls_of_one_turn_share_a_request_but_not_with_acquires() {
         "[Extend, Release]",
         "[KeepAlive, KeepAlive]",
     ];
-    assert_eq!(Vec::from_iter(sent), expected);
+    assert_eq!(sent, expected.map(str::to_owned).into());
 }
 
 #[tokio::test]
@@ -269,7 +269,7 @@ async fn ten_thousand_calls_finish_out_of_order_during_one_long_wait() {
             assert!(store(&mut outcomes.lock().unwrap(), operation) < 1_024);
             // Every seventh operation is overtaken, because it is retried after a random delay.
             let number = number(operation);
-            if number.1 % 7 == 0 && refused.lock().unwrap().insert(number) {
+            if number.1.is_multiple_of(7) && refused.lock().unwrap().insert(number) {
                 return (503, r#"{"code":"no_leader"}"#.to_owned());
             }
             succeed(operation)
