@@ -350,11 +350,16 @@ describe.concurrent('lock run', () => {
   });
 
   test('removes the API key from the environment, unless --pass-api-key is set', async ({ expect }) => {
-    const env = { EVERMIND_LICENCE_KEY: 'evl_x', EVERMIND_ADMIN_TOKEN: 'x' };
+    const env = {
+      EVERMIND_LICENCE_KEY: 'evl_x',
+      EVERMIND_ADMIN_TOKEN: 'x',
+      EVERMIND_API_KEY_FILE: 'x',
+      EVERMIND_ADMIN_TOKEN_FILE: 'x',
+    };
     const words = ['--', 'sh', '-c', 'env | grep -c -e API_KEY -e LICENCE_KEY -e ADMIN_TOKEN'];
     expect((await evermind(['lock', 'run', 'run/secret', ...words], env)).stdout).toBe('0\n');
     const asked = await evermind(['lock', 'run', 'run/secret', '--pass-api-key', ...words], env);
-    expect(asked.stdout).toBe('3\n');
+    expect(asked.stdout).toBe('5\n');
   });
 
   test('two commands with one --uuid do not run at once; --adopt takes over the lock', async ({ expect }) => {

@@ -15,7 +15,13 @@ import { now, Watch } from './watch.js';
 /** The minimum lease in ms. With a shorter lease, extensions might not reach the cluster in time. */
 const LEASE_MIN = 1_000;
 /** The environment variables that the child command inherits only with `--pass-api-key`. */
-const CREDENTIALS = ['EVERMIND_API_KEY', 'EVERMIND_LICENCE_KEY', 'EVERMIND_ADMIN_TOKEN'];
+const CREDENTIALS = [
+  'EVERMIND_API_KEY',
+  'EVERMIND_API_KEY_FILE',
+  'EVERMIND_LICENCE_KEY',
+  'EVERMIND_ADMIN_TOKEN',
+  'EVERMIND_ADMIN_TOKEN_FILE',
+];
 
 /** `evermind lock run KEY -- COMMAND`: runs a command while holding a lock. */
 export async function run(words: readonly string[]): Promise<void> {
