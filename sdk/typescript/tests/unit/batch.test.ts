@@ -121,6 +121,9 @@ describe('a cancelled acquire', () => {
     expect(seen[0]?.signal.aborted).toBe(false);
     seen[0]?.answer();
     expect(await other).toMatchObject([GRANTED]);
+    // The first release may have failed.
+    await turn();
+    expect(requests().slice(1)).toEqual(['release a', 'release a']);
   });
 
   test("with the caller's uuid closes a connection of its own", async () => {

@@ -158,6 +158,6 @@ export class Evermind extends Requests {
    * Routines get 2 s to return; after that, their locks and all sessions are left to expire.
    */
   close(): Promise<void> {
-    return (this.#closed ??= this.#core.close());
+    return (this.#closed ??= this.#core.transport.close(this.#core.drain));
   }
 }

@@ -68,14 +68,10 @@ export class Lock extends Grant {
    *
    * @internal
    */
-  begin(): Promise<void> | undefined {
-    const verify = (): undefined => {
-      if (this.remaining() <= 0) throw this.lose(this.#trouble);
-    };
+  async begin(): Promise<void> {
     this.#tick();
-    if (this.#extending) return this.#extending.then(verify);
-    verify();
-    return undefined;
+    if (this.#extending) await this.#extending;
+    if (this.remaining() <= 0) throw this.lose(this.#trouble);
   }
 
   /** @internal */
@@ -107,7 +103,8 @@ export class Lock extends Grant {
     if (remaining > 0) this.#doubted = undefined;
     else if (this.#doubted === undefined) {
       this.#doubted = monotonic();
-      void this.#confirm();
+      // An extension by 1 ms confirms that the lock is held.
+      void this.#sendExtend(1, DOUBT_HEDGE);
     } else if (monotonic() - this.#doubted >= DOUBT_MAX) {
       this.lose(this.#trouble);
       return;
@@ -122,11 +119,6 @@ export class Lock extends Grant {
   /** Returns true if the monotonic clock, which cannot be set, has passed the deadline. */
   #isPast(): boolean {
     return this.#deadline.monotonic <= monotonic();
-  }
-
-  /** Checks with the cluster that the lock is held, by extending it by 1 ms. */
-  async #confirm(): Promise<void> {
-    await this.#sendExtend(1, DOUBT_HEDGE);
   }
 
   async #extend(): Promise<void> {

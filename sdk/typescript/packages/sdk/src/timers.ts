@@ -12,9 +12,9 @@ export function later(ms: number, task: () => void): () => void {
   };
 }
 
-/** Throws the signal's reason if it is aborted. Some runtimes lack `AbortSignal.throwIfAborted`. */
-export function throwIfAborted(signal: AbortSignal | null | undefined): void {
-  if (signal?.aborted) throw signal.reason ?? new DOMException('This operation was aborted', 'AbortError');
+/** Returns the reason of an aborted signal. Some runtimes have none. */
+export function reasonOf(signal: AbortSignal): unknown {
+  return signal.reason ?? new DOMException('This operation was aborted', 'AbortError');
 }
 
 /** The abort callbacks that are registered for each signal. */

@@ -72,6 +72,9 @@ export async function acquire(
   // abort. The server can, if the connection closes.
   const alone = !ours && signal != null;
   let unsure = true;
+  let release: (() => void) | undefined;
+  // A batch stays open for its other calls, so the server does not notice that a grant has no caller.
+  const onLate = () => release?.();
   core.busy += 1;
   try {
     const reply = await core.transport.call({
@@ -82,6 +85,7 @@ export async function acquire(
       windowMax,
       affinity,
       alone,
+      onLate,
       signal,
     });
     if (!reply.error && !isGrant(reply)) throw notUnderstood();
@@ -94,7 +98,8 @@ export async function acquire(
       const key = body.key ?? body.keys?.[0] ?? '';
       // The end of another client's session is not known here.
       const lasts = body.session == null ? undefined : (session?.signal ?? { aborted: false });
-      void abandon(core, key, body.uuid ?? '', lasts, undefined, affinity);
+      release = () => void abandon(core, key, body.uuid ?? '', lasts, undefined, affinity);
+      release();
     }
   }
 }

@@ -116,13 +116,8 @@ export class Core {
     }
   }
 
-  /** Implements {@link Evermind.close}. Must be called only once. */
-  close(): Promise<void> {
-    return this.transport.close((reason) => this.#drain(reason));
-  }
-
-  /** Ends all locks and sessions, and releases them unless a routine still runs. */
-  async #drain(reason: EvermindError): Promise<void> {
+  /** Ends all locks and sessions of a closing client, and releases them unless a routine still runs. */
+  readonly drain = async (reason: EvermindError): Promise<void> => {
     const [holdings, sessions] = [[...this.holdings.values()], [...this.sessions.values()]];
     for (const session of sessions) session.stop();
     const releases = holdings.map(async ({ lock, hasRoutine }) => {
@@ -134,7 +129,7 @@ export class Core {
     while (this.busy > 0 && monotonic() < end)
       await new Promise((resolve) => setTimeout(resolve, DRAIN_STEP));
     await Promise.all([...releases, ...(this.busy > 0 ? [] : sessions.map((session) => session.close()))]);
-  }
+  };
 }
 
 /** Returns the response body, or throws its error unless `softFail` applies. */

@@ -29,9 +29,9 @@ const OPERATIONS: Record<string, string | undefined> = {
 interface Entry {
   readonly request: HttpRequest;
   readonly done: Done;
-  isCancelled: boolean;
+  isCancelled?: true;
   /** Set once the request is sent. */
-  cancel: (() => void) | undefined;
+  cancel?: () => void;
 }
 
 /** The result of one operation in the response to a batch. */
@@ -54,7 +54,7 @@ export class Batcher {
   readonly #sender: Sender;
   readonly #headers: Record<string, string>;
   /** The requests of this turn, by URL. */
-  #lanes = new Map<string, Entry[]>();
+  readonly #lanes = new Map<string, Entry[]>();
   /** The monotonic time in ms at which each endpoint last refused a batch. */
   readonly #refused = new Map<string, number>();
 
@@ -66,13 +66,9 @@ export class Batcher {
 
   readonly send: Send = (request, done) => {
     const { base, path } = request;
-    const entry: Entry = { request, done, isCancelled: false, cancel: undefined };
-    const refused = this.#refused.get(base);
-    if (
-      request.alone ||
-      !OPERATIONS[path] ||
-      (refused !== undefined && monotonic() - refused < SINGLES_FOR)
-    ) {
+    const entry: Entry = { request, done };
+    const refused = this.#refused.get(base) ?? -Infinity;
+    if (request.alone || !OPERATIONS[path] || monotonic() - refused < SINGLES_FOR) {
       this.#sendSingle(entry);
     } else {
       if (this.#lanes.size === 0) this.#sender.defer(this.#flush);
@@ -86,9 +82,8 @@ export class Batcher {
   };
 
   readonly #flush = (): void => {
-    const lanes = this.#lanes;
-    this.#lanes = new Map();
-    for (const lane of lanes.values()) {
+    for (const [url, lane] of this.#lanes) {
+      this.#lanes.delete(url);
       let entries: Entry[] = [];
       let bytes = 0;
       for (const entry of lane) {
@@ -96,7 +91,8 @@ export class Batcher {
         const size = sizeOf(entry.request);
         if (entries.length === OPERATIONS_MAX || bytes + size > BYTES_MAX) {
           this.#sendBatch(entries);
-          [entries, bytes] = [[], 0];
+          entries = [];
+          bytes = 0;
         }
         entries.push(entry);
         bytes += size;
@@ -109,7 +105,7 @@ export class Batcher {
     const { request, done } = entry;
     // A single acquire may wait at the server, which needs a slot.
     if (request.claimSlot?.() === false) done(responseOf({ status: QUEUED, body: { queued: true } }));
-    else entry.cancel = this.#start(request, done);
+    else entry.cancel = this.#sender.send(request, done);
   }
 
   #sendBatch(entries: Entry[]): void {
@@ -123,7 +119,7 @@ export class Batcher {
     const body = `[${entries.map(encode).join()}]`;
     let open = entries.length;
     const batch = { base, path: '/v1/batch', method: 'POST', headers: this.#headers, body };
-    const cancel = this.#start(batch, (response, cause) => {
+    const cancel = this.#sender.send(batch, (response, cause) => {
       if (open <= 0) return;
       open = 0;
       const status = response?.status ?? 0;
@@ -132,26 +128,18 @@ export class Batcher {
       if (isRefused) this.#refused.set(base, monotonic());
       const results = response && status === 200 ? split(response, entries.length) : undefined;
       entries.forEach((entry, at) => {
-        if (entry.isCancelled) return;
-        if (isRefused) this.#sendSingle(entry);
-        else entry.done(results?.[at] ?? response, cause);
+        const result = results?.[at] ?? response;
+        if (entry.isCancelled) {
+          if (result?.status === 200) entry.request.onLate?.();
+        } else if (isRefused) this.#sendSingle(entry);
+        else entry.done(result, cause);
       });
     });
     // A cancelled operation stays in the batch. The last cancellation closes the connection.
     const leave = () => {
-      if (--open === 0) cancel?.();
+      if (--open === 0) cancel();
     };
     for (const entry of entries) entry.cancel = leave;
-  }
-
-  /** Sends a request, and passes an exception to `done`. */
-  #start(request: HttpRequest, done: Done): (() => void) | undefined {
-    try {
-      return this.#sender.send(request, done);
-    } catch (cause) {
-      done(undefined, cause);
-      return undefined;
-    }
   }
 }
 
@@ -187,6 +175,5 @@ function responseOf({ status, body, retryAfter }: Result): HttpResponse {
     text: '',
     json: body,
     header: (name) => (name === 'retry-after' ? retryAfter?.toString() : undefined),
-    redirect: undefined,
   };
 }

@@ -30,6 +30,8 @@ export interface Call {
   /** Shared with an earlier call, which this call then settles if it was given up. */
   readonly affinity?: Affinity | undefined;
   readonly signal?: AbortSignal | null | undefined;
+  /** Called if an attempt succeeds in its batch after it was given up. */
+  readonly onLate?: () => void;
   /** Called with the error of a failed attempt while the call continues. */
   readonly onTrouble?: (error: EvermindError) => void;
 }

@@ -6,15 +6,16 @@ const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0
  * counter, whose value modulo the number of endpoints is the index. Higher values are more recent.
  */
 export class Endpoints {
-  #bases: readonly string[];
+  /** The URLs of all endpoints, without trailing slashes. */
+  urls: readonly string[];
   #current: number;
 
   /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
   constructor(endpoint: string | readonly string[] = DEFAULT) {
-    this.#bases = (typeof endpoint === 'string' ? [endpoint] : endpoint).map(base);
-    if (this.#bases.length === 0) throw new TypeError('no endpoint given');
+    this.urls = (typeof endpoint === 'string' ? [endpoint] : endpoint).map(base);
+    if (this.count === 0) throw new TypeError('no endpoint given');
     // Random, so that clients with the same list do not all use its first node.
-    this.#current = Math.floor(Math.random() * this.#bases.length);
+    this.#current = Math.floor(Math.random() * this.count);
   }
 
   /** The endpoint for the next call. */
@@ -23,25 +24,20 @@ export class Endpoints {
   }
 
   get count(): number {
-    return this.#bases.length;
-  }
-
-  /** The URLs of all endpoints. */
-  get urls(): readonly string[] {
-    return this.#bases;
+    return this.urls.length;
   }
 
   /** Returns the URL of an endpoint, without a trailing slash. */
   url(endpoint: number): string {
-    return this.#bases[endpoint % this.count] ?? '';
+    return this.urls[endpoint % this.count] ?? '';
   }
 
   /** Sorts the endpoints by latency, given in the order of {@link urls}, and selects the first. */
   sort(distances: readonly number[]): void {
-    const count = this.#bases.length;
-    const order = distances.map((distance, at) => ({ distance, base: this.#bases[at] ?? '' }));
+    const { count } = this;
+    const order = distances.map((distance, at) => ({ distance, base: this.urls[at] ?? '' }));
     order.sort((a, b) => (a.distance === b.distance ? 0 : a.distance - b.distance));
-    this.#bases = order.map(({ base }) => base);
+    this.urls = order.map(({ base }) => base);
     // A new round: calls in progress do not change the choice.
     this.#current = (Math.floor(this.#current / count) + 1) * count;
   }

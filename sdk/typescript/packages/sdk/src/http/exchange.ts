@@ -45,6 +45,8 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly alone?: boolean | undefined;
   /** Called before a single request is sent. If it returns false, the response is {@link QUEUED}. */
   readonly claimSlot?: (() => boolean) | undefined;
+  /** Called if the request succeeds in its batch after it was cancelled. */
+  readonly onLate?: (() => void) | undefined;
 }
 
 /** A complete response, before its body is parsed. */
@@ -56,13 +58,13 @@ export interface HttpResponse {
   /** Returns the value of a header, whose name is in lower case. */
   readonly header: (name: string) => string | null | undefined;
   /** The origin to which the request was redirected, if any. */
-  readonly redirect: string | undefined;
+  readonly redirect?: string | undefined;
 }
 
 /** Takes the response to a request, or the cause of its failure. Only the first call counts. */
 export type Done = (response: HttpResponse | undefined, cause?: unknown) => void;
 
-/** Sends a request once, and calls `done` with its outcome. Returns a function that cancels it. */
+/** Sends a request once, and later calls `done` with its outcome. Returns a function that cancels it. */
 export type Send = (request: HttpRequest, done: Done) => () => void;
 
 /** The way in which a runtime sends requests. */

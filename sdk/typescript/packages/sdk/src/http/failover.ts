@@ -68,7 +68,7 @@ export async function failover(
   const { endpoints } = route;
   const { window = 0, windowMax, grace = GRACE, hedge = HEDGE } = call;
   const limit = Math.min(window + grace, SLICE);
-  const { method, path, once } = call;
+  const { method, path, once, onLate } = call;
   const type = call.body && JSON_TYPE;
   let body = call.body && !windowMax ? JSON.stringify(call.body) : null;
 
@@ -108,7 +108,7 @@ export async function failover(
     const headers = Object.assign(operation?.headers() ?? {}, route.headers, type);
     const attempt = new Attempt(
       route.send,
-      { base, path, method, headers, body, once, alone, claimSlot },
+      { base, path, method, headers, body, once, alone, claimSlot, onLate },
       scope,
     );
     const newer: Try = { attempt, endpoint, part, alone };

@@ -1,6 +1,6 @@
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import { onAbort, throwIfAborted } from '../timers.js';
+import { onAbort, reasonOf } from '../timers.js';
 import { Batcher } from './batch.js';
 import type { Call, Retry } from './call.js';
 import { Endpoints } from './endpoints.js';
@@ -31,6 +31,8 @@ export interface TransportOptions {
 
 /** Sends calls to the nodes of one cluster until one of them answers. */
 export class Transport {
+  /** True once {@link close} has been called. */
+  isClosing = false;
   readonly #route: Route;
   /** Equal for clients whose keys name the same locks. */
   readonly #tenant: string;
@@ -40,7 +42,6 @@ export class Transport {
   /** The calls in progress. */
   readonly #scopes = new Set<Scope>();
   #moved = -Infinity;
-  #closing = false;
   #closed = false;
 
   /** @throws TypeError for an endpoint or a `fetch` that cannot be used. */
@@ -82,15 +83,10 @@ export class Transport {
     return this.#scoped({ signal }, (scope) => scope.until(ms));
   }
 
-  /** True once {@link close} has been called. */
-  get isClosing(): boolean {
-    return this.#closing;
-  }
-
   /** Throws if `signal` is aborted or the client is closing. */
   throwIfEnded(signal: Call['signal']): void {
-    throwIfAborted(signal);
-    if (this.#closing) throw closed();
+    if (signal?.aborted) throw reasonOf(signal);
+    if (this.isClosing) throw closed();
   }
 
   /**
@@ -109,7 +105,7 @@ export class Transport {
    */
   async close(drain: (reason: EvermindError) => Promise<unknown>): Promise<void> {
     const reason = closed();
-    this.#closing = true;
+    this.isClosing = true;
     this.#nearest?.stop();
     for (const scope of this.#scopes) if (scope.expires === Infinity) scope.abort(reason);
     await drain(reason);
@@ -125,7 +121,7 @@ export class Transport {
     const unlisten =
       signal &&
       onAbort(signal, () => {
-        scope.abort(signal.reason ?? new DOMException('This operation was aborted', 'AbortError'));
+        scope.abort(reasonOf(signal));
       });
     try {
       return await task(scope);
