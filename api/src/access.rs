@@ -1,8 +1,10 @@
 //! Access control and other options of the HTTP API.
 
+use std::io;
 use std::sync::Arc;
 
-use crate::audit_file::AuditFile;
+use futures_util::future::BoxFuture;
+
 use crate::contract::admin_tokens::AdminTokens;
 use crate::metrics::gauges::Gauges;
 use crate::server::cors::Origin;
@@ -35,4 +37,10 @@ pub enum MetricsAccess {
     Open,
     /// One of these bearer tokens is required. They give access to no other route.
     Tokens(AdminTokens),
+}
+
+/// The audit file, which gets one JSON line before and one after each administrative change.
+pub trait AuditFile: Send + Sync + 'static {
+    /// Appends a line, and returns once it is synced to disk. Fails if the write or sync fails.
+    fn append(&self, line: String) -> BoxFuture<'_, io::Result<()>>;
 }

@@ -13,7 +13,6 @@
 
 mod access;
 mod admission;
-mod audit_file;
 mod backend;
 mod contract;
 mod limits;
@@ -25,9 +24,8 @@ mod request;
 mod routes;
 mod server;
 
-pub use access::{Access, MetricsAccess};
+pub use access::{Access, AuditFile, MetricsAccess};
 pub use admission::slots::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX};
-pub use audit_file::AuditFile;
 pub use backend::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, PendingAcquire};
 pub use contract::admin_tokens::{AdminTokens, InvalidTokens};
 pub use contract::secrets::{Secret, SecretKind, hash};

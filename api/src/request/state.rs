@@ -9,7 +9,7 @@ use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::access::{Access, MetricsAccess};
+use crate::access::{Access, AuditFile, MetricsAccess};
 use crate::admission::batch_pool::BatchPool;
 use crate::admission::browsers::Browsers;
 use crate::admission::pages::Pages;
@@ -18,7 +18,6 @@ use crate::admission::refusal_log::RefusalLog;
 use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
 use crate::admission::unknown_keys::UnknownKeys;
-use crate::audit_file::AuditFile;
 use crate::backend::{Backend, Clock, Events};
 use crate::contract::admin_tokens::AdminTokens;
 use crate::limits::Limits;
