@@ -147,7 +147,7 @@ impl Acquisition {
     }
 
     /// Makes [`decision`](Self::decision) also return when the request joins the lock's queue, with
-    /// [`Outcome::Queued`]. The request stays in the queue, and can be granted, until it is dropped.
+    /// [`Outcome::Queued`]. Until it is dropped, the request stays queued and can be granted.
     pub fn report_queued(&mut self) {
         self.reports_queued = true;
     }
