@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod batches;
 pub mod certificates;
 mod damage;
 pub mod handshakes;

@@ -26,7 +26,7 @@ use serde_json::Value;
 use self::contract::{Expected, key_text};
 use self::fake::{Answer, Fake};
 use crate::memory::Memory;
-use crate::{nested_json, runtime};
+use crate::{batches, nested_json, runtime};
 
 const API_KEY: &str = "evk_the-right-one";
 const LICENCE_KEY: &str = "evl_the-right-one";
@@ -280,7 +280,7 @@ pub fn run(input: &[u8]) {
 /// The first byte selects the field; see [`nested_json::generate`] for the others.
 pub fn run_nested(input: &[u8]) {
     // `@` marks the position of the generated JSON.
-    const BODIES: [(Route<'_>, &str); 9] = [
+    const BODIES: [(Route<'_>, &str); 11] = [
         (Route::Acquire, r#"{"key":"k","metadata":{"a":@}}"#),
         (Route::OpenSession, r#"{"ttl":1000,"metadata":{"a":@}}"#),
         (Route::Acquire, r#"{"key":"k","metadata":@}"#),
@@ -293,6 +293,12 @@ pub fn run_nested(input: &[u8]) {
             r#"{"licenceKey":"evl_the-right-one","permissions":@}"#,
         ),
         (Route::CreateLicence, r#"{"name":"n","expires":@}"#),
+        // Invalid as single requests, and then sent as batches.
+        (Route::Release, r#"[{"op":"acquire","body":{"key":"k"}},@]"#),
+        (
+            Route::Release,
+            r#"[{"op":"acquire","body":{"key":"k"},"client":@}]"#,
+        ),
     ];
     let [field, leaf, rounds, layers @ ..] = input else {
         return;
@@ -374,7 +380,20 @@ fn check(input: &Input<'_>, length: usize) {
         && is_json
     {
         check_prediction(fields, &body, idempotency.as_ref(), status, &answer, seen);
+        check_batches(&body);
     }
+}
+
+/// Sends `body` as a batch and inside batches, to a new node.
+fn check_batches(body: &[u8]) {
+    let backend = Fake::empty(Answer::Grant);
+    backend.add_accounts(API_KEY, LICENCE_KEY);
+    runtime::block_on(async {
+        let app = App::new(backend.clone(), Limits::default(), Access::default());
+        batches::check(&app, API_KEY, body).await;
+    });
+    let state = backend.state.borrow();
+    state.proposed.iter().for_each(calls::check_limits);
 }
 
 fn needs_key(route: Route<'_>) -> bool {
