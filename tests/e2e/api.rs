@@ -5,6 +5,7 @@ mod audit;
 mod authentication;
 mod bad_http;
 mod bad_json;
+mod batches;
 mod contract;
 mod idempotency;
 mod metering;

@@ -3,6 +3,8 @@
 
 mod admin;
 mod audit;
+#[path = "../../../fuzz/src/batches.rs"]
+mod batches;
 mod console;
 mod docs;
 mod documented;

@@ -2,6 +2,7 @@
 
 mod bad_bodies;
 mod bad_headers;
+mod batches;
 mod connection_limit;
 mod cors;
 mod disconnects;
