@@ -26,13 +26,14 @@ const SOON: Duration = Duration::from_mins(1);
 type Attack = fn(&[Client]) -> Statuses;
 
 /// The attacks, each with a status that the hostile tenant must get if its load is as intended.
-const PHASES: [(&str, Attack, u16); 7] = [
+const PHASES: [(&str, Attack, u16); 8] = [
     ("multi-key-cycles", multi_key_cycles, 200),
     ("huge-session", huge_session, 200),
     ("waits-time-out", waits_time_out, 423),
     ("waiters-disconnect", waiters_disconnect, 200),
     ("expired-readers", expired_readers, 423),
     ("keep-alives", keep_alives, 200),
+    ("batches", batches, 200),
     ("limit-changes", limit_changes, 200),
 ];
 
@@ -142,6 +143,23 @@ fn keep_alives(clients: &[Client]) -> Statuses {
     let body = json!({ "session": open_session(&clients[0]) }).to_string();
     flood(clients, connections(), lasting(), move |_, _| {
         Some(("POST", "/v1/sessions/keepalive", body.clone()))
+    })
+}
+
+/// Sends full batches of acquires that are queued and never repeated, of keep-alives, and of
+/// invalid operations. At full size they exceed the tenant's share of each node.
+fn batches(clients: &[Client]) -> Statuses {
+    let held = json!({ "key": "batched", "lease": 600_000 });
+    assert_eq!(clients[0].acquire(&held).status, 200);
+    let operations = [
+        json!({ "op": "acquire", "body": { "key": "batched", "retryDelay": 60_000 } }),
+        json!({ "op": "keepAlive", "body": { "session": open_session(&clients[0]) } }),
+        json!(0),
+    ];
+    let bodies = operations.map(|operation| json!(vec![operation; 256]).to_string());
+    flood(clients, sized(6, 900), SOON, move |number, step| {
+        let body = bodies[(number + step) % bodies.len()].clone();
+        (step < sized(3, 6)).then_some(("POST", "/v1/batch", body))
     })
 }
 
