@@ -13,9 +13,10 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
 
     // 2. It waits: the wait continues for other requests of the holder. Without any, the ticket is
     //    kept for a while, as the client may have sent the request again.
-    if t.state.attachments.get(operation).is_some() {
+    if let Some((lead, ticket)) = t.state.attachments.get(operation).cloned() {
         let expires_ms = t.now_ms().saturating_add(DETACHED_MS);
         t.detach(operation, false, expires_ms);
+        t.state.locks.copy_waiter(&lead, ticket);
         return;
     }
 

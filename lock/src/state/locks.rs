@@ -256,6 +256,20 @@ impl Locks {
         ticket: u64,
         change: impl FnOnce(&mut Waiter) -> T,
     ) -> Option<T> {
+        let changed = self.change_lead_waiter(resource, ticket, change)?;
+        self.copy_waiter(resource, ticket);
+        Some(changed)
+    }
+
+    /// Modifies a waiter only in the queue of its first key. After a series of such changes, the
+    /// caller must remove the waiter or call [`Self::copy_waiter`].
+    #[inline]
+    pub(crate) fn change_lead_waiter<T>(
+        &mut self,
+        resource: &Resource,
+        ticket: u64,
+        change: impl FnOnce(&mut Waiter) -> T,
+    ) -> Option<T> {
         let (changed, before, after) = self.change(resource, |lock| {
             lock.queue.change(ticket, |waiter| {
                 let before = waiter.deadlines();
@@ -263,9 +277,6 @@ impl Locks {
             })
         })?;
         self.index.move_waiter(resource, ticket, before, after);
-        if self.index.multi_key > 0 {
-            self.copy_waiter(resource, ticket);
-        }
         Some(changed)
     }
 

@@ -177,10 +177,16 @@ impl Transition<'_> {
         }
         // In the order in which they were detached: the ticket expires after the last.
         stale.sort_by_key(|(operation, _, at_ms)| (*at_ms, *operation));
+        let last = stale.last().map(|(operation, ..)| *operation);
         for (operation, may_return, at_ms) in stale {
             self.spend_keys(key_count);
             let expires_ms = at_ms.saturating_add(DETACHED_MS);
-            if let Some(displaced) = self.detach(operation, may_return, expires_ms) {
+            let displaced = self.detach(operation, may_return, expires_ms);
+            // Only the last can leave the waiter disconnected, which a refusal shows for any key.
+            if Some(operation) == last {
+                self.state.locks.copy_waiter(resource, ticket);
+            }
+            if let Some(displaced) = displaced {
                 self.refuse_displaced(resource, ticket, displaced.operation);
             }
             self.events.push(Event::Detached { operation });
@@ -208,11 +214,15 @@ impl Transition<'_> {
             .requests()
             .filter_map(|r| Some(((r.caller, r.operation), revocations.get(r.caller)?)))
             .collect();
+        if revoked.is_empty() {
+            return;
+        }
         revoked.sort_by_key(|(request, revocation)| (revocation.at_ms, *request));
         for ((caller, operation), revocation) in revoked {
             self.spend_keys(key_count);
             self.revoke_request(caller, operation, resource, ticket, revocation);
         }
+        self.state.locks.copy_waiter(resource, ticket);
     }
 
     fn revoke_request(
@@ -225,7 +235,7 @@ impl Transition<'_> {
     ) {
         self.state.attachments.remove(caller, operation);
         let locks = &mut self.state.locks;
-        let changed = locks.change_waiter(resource, ticket, |waiter| {
+        let changed = locks.change_lead_waiter(resource, ticket, |waiter| {
             let own = waiter.requests().find(|r| r.operation == operation);
             let own = own.and_then(|r| r.name.clone());
             waiter.attached.retain(|a| a.operation != operation);

@@ -101,6 +101,9 @@ impl Transition<'_> {
     /// Set `may_return` if the request's node may only be partitioned: the entry then keeps the
     /// request so that it can reconnect. If the entry now has too many disconnected requests, the
     /// oldest is evicted and returned.
+    ///
+    /// Changes a multi-key entry only under its first key: the caller must call
+    /// [`crate::state::locks::Locks::copy_waiter`] afterwards.
     pub(crate) fn detach(
         &mut self,
         operation: OpId,
@@ -128,7 +131,7 @@ impl Transition<'_> {
             is_full.then(|| waiter.detached.remove(0))
         };
         let locks = &mut self.state.locks;
-        let removed = locks.change_waiter(&resource, ticket, change).flatten()?;
+        let removed = locks.change_lead_waiter(&resource, ticket, change)??;
         let attachments = &mut self.state.attachments;
         attachments.remove(removed.caller, removed.operation);
         may_return.then_some(removed)

@@ -137,7 +137,10 @@ impl Locks {
     }
 
     /// Puts a multi-key waiter into the queues of its other keys, replacing older copies.
-    pub(super) fn copy_waiter(&mut self, resource: &Resource, ticket: u64) {
+    pub(crate) fn copy_waiter(&mut self, resource: &Resource, ticket: u64) {
+        if self.index.multi_key == 0 {
+            return;
+        }
         let lock = self.get(resource);
         let Some(waiter) = lock.and_then(|lock| lock.queue.shared_at(ticket)).cloned() else {
             return;
