@@ -3,7 +3,7 @@
 use crate::collections::HashKey;
 use crate::command::{Action, Command, Operation, Stamp};
 use crate::commands;
-use crate::limits::{CLEANUP_BUDGET, COMMAND_BUDGET, EXPIRE_BUDGET};
+use crate::limits::{CLEANUP_BUDGET, COMMAND_BUDGET, EXPIRE_BUDGET, FREE_HAND_OFFS_MAX};
 use crate::lock_event::LockEvent;
 use crate::outcome::{Decision, Event};
 use crate::state::State;
@@ -148,6 +148,7 @@ impl LockTable {
             events,
             budget,
             free_readers: 0,
+            free_hand_offs: FREE_HAND_OFFS_MAX,
             cleanup_budget: CLEANUP_BUDGET,
             is_cleanup_pending: false,
         };

@@ -34,6 +34,8 @@ pub(crate) struct Transition<'a> {
     /// The number of shared-lock grants that this log entry may make without using its work budget.
     /// This allowance lets a single release grant the lock to all readers in a typical queue.
     pub(crate) free_readers: u32,
+    /// The multi-key grants that this log entry may still hand off after its work budget is used up.
+    pub(crate) free_hand_offs: u32,
     /// The expired grants and waits that the command may still remove to decide its own outcome.
     pub(crate) cleanup_budget: u32,
     /// True if the command could not remove all expired grants and waits within `cleanup_budget`.

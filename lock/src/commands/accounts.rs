@@ -17,7 +17,7 @@ pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> R
     t.check_cleanup()?;
     t.state.accounts.update(update)?;
     // The new date may have passed.
-    t.revoke_expired();
+    t.revoke_expired_keys();
     Ok(())
 }
 

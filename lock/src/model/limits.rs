@@ -179,6 +179,12 @@ pub const ANSWER_COST: u32 = 11;
 ///
 /// Outside this budget, a command may grant a shared lock to `2 * COMMAND_BUDGET` waiters.
 pub const COMMAND_BUDGET: u32 = 16;
+/// Maximum multi-key grants per log entry whose keys are offered to the oldest waiter after the
+/// work budget is used up. Each such waiter may take [`KEYS_PER_REQUEST_MAX`] keys.
+pub const FREE_HAND_OFFS_MAX: u32 = 4;
+/// Number of API keys that expire for one unit of the work budget, from cluster version 2. All due
+/// keys expire in one log entry, whatever its budget; the charge postpones the other overdue work.
+pub const EXPIRED_KEYS_PER_UNIT: usize = 64;
 
 /// Maximum keep-alives in one log entry.
 pub const KEEP_ALIVES_PER_ENTRY_MAX: usize = 1_000;

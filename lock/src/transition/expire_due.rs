@@ -4,6 +4,7 @@ use super::Transition;
 use crate::claim::Claim;
 use crate::ids::{KeyId, OpId};
 use crate::level::LEVEL_2;
+use crate::limits::EXPIRED_KEYS_PER_UNIT;
 use crate::lock_event::{LockChange, SessionEnd};
 use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Limit, Refusal, RevokeReason};
@@ -194,28 +195,35 @@ impl Transition<'_> {
     }
 
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
+    /// From cluster version 2, charges this to the work budget.
     #[inline]
     pub(crate) fn revoke_expired(&mut self) {
         if self.state.accounts.has_expired(self.state.wall_ms) {
-            self.revoke_expired_keys();
+            let units = self.revoke_expired_keys() / EXPIRED_KEYS_PER_UNIT;
+            if self.state.level() >= LEVEL_2 {
+                self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
+            }
         }
     }
 
-    /// This step has no budget and precedes any command, so it must be cheap even if every API key
-    /// expires. If a key and its licence both expire, the licence is the reason.
+    /// Cancels the waiting requests of all expired API keys, and returns the number of those keys.
+    /// A key that expires together with its licence counts twice, and the licence is the reason.
+    ///
+    /// The work budget does not stop this step, so it must be cheap even if every API key expires.
     #[cold]
-    fn revoke_expired_keys(&mut self) {
+    pub(crate) fn revoke_expired_keys(&mut self) -> usize {
         let (accounts, wall_ms) = (&mut self.state.accounts, self.state.wall_ms);
         let of_licences = accounts.take_expired_licences(wall_ms);
         let keys = accounts.take_expired_keys(wall_ms);
-        if of_licences.len() + keys.len() < MERGED_KEYS_MIN {
+        let count = of_licences.len() + keys.len();
+        if count < MERGED_KEYS_MIN {
             for key in of_licences {
                 self.revoke(key, RevokeReason::LicenceInactive);
             }
             for key in keys {
                 self.revoke(key, RevokeReason::KeyExpired);
             }
-            return;
+            return count;
         }
         let at_ms = self.now_ms();
         let (mut of_licences, mut keys) = (&of_licences[..], &keys[..]);
@@ -231,6 +239,7 @@ impl Transition<'_> {
             revoked.push((key, Revocation { at_ms, reason }));
         });
         self.state.revocations.add_sorted(&revoked);
+        count
     }
 
     /// Cancels an API key's waiting requests. Their removal from the queues happens later.

@@ -68,7 +68,7 @@ impl Transition<'_> {
 
     /// After a multi-key grant is removed, offers each freed key to the next waiter in that key's
     /// queue. Serves the oldest waiter first, and stops when the work budget is used up. The oldest
-    /// waiter is always served, even without budget.
+    /// waiter is served even without budget, if the log entry has a free hand-off left.
     fn grant_each(&mut self, lead: &Resource, keys: &KeySet) {
         let locks = &self.state.locks;
         let next = lead.each(Some(keys)).filter_map(|resource| {
@@ -77,11 +77,14 @@ impl Transition<'_> {
         });
         let next: BTreeSet<_> = next.collect();
         let budget = self.budget;
-        self.budget = budget.max(1);
+        if budget == 0 && self.free_hand_offs > 0 {
+            self.free_hand_offs -= 1;
+            self.budget = 1;
+        }
         for (_, resource) in &next {
             self.grant_next(resource, None);
         }
-        // An unused extra unit must not pay for the next removal, which would get one too.
+        // An unused extra unit must not pay for other work.
         self.budget = self.budget.min(budget);
     }
 

@@ -1,7 +1,7 @@
 //! The work of one entry, and the outcome of a command, while expired claims are not removed yet.
 
 use evermind_lock::command::{Action, Attachment};
-use evermind_lock::limits::{ANSWER_COST, EXPIRE_BUDGET};
+use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET, FREE_HAND_OFFS_MAX};
 use evermind_lock::names::Holder;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
 
@@ -64,4 +64,26 @@ fn the_records_of_disconnected_requests_count_towards_the_budget() {
     log.own("expire");
     let ended = log.table.take_lock_events().count();
     assert_eq!(ended, EXPIRE_BUDGET.div_ceil(1 + ANSWER_COST) as usize);
+}
+
+#[test]
+fn an_acquire_hands_off_a_bounded_number_of_expired_multi_key_grants() {
+    const GRANTS: usize = 20;
+    let mut log = upgraded();
+    for n in 0..GRANTS {
+        log.run(&format!("acquire a{n} u keys=a{n},b{n} lease=100"));
+        // Each grant of these uses up the budget of a command.
+        let more = (0..COMMAND_BUDGET).map(|key| format!("c{n}-{key}"));
+        let more = more.collect::<Vec<_>>().join(",");
+        let queued = log.run(&format!("acquire b{n} w keys=b{n},{more}"));
+        assert_eq!(queued, Outcome::Queued);
+    }
+    log.now_ms = 200;
+    let keys: Vec<_> = (0..GRANTS).map(|n| format!("a{n}")).collect();
+    let (outcome, events) = log.run_on(1, &format!("acquire a0 v keys={}", keys.join(",")));
+    assert!(matches!(outcome, Outcome::Granted(_)), "{outcome:?}");
+    // One with the budget before the command, and one with the command's own.
+    assert_eq!(events.len(), 2 + FREE_HAND_OFFS_MAX as usize);
+    assert_eq!(events.len() + log.own("expire").1.len(), GRANTS);
+    log.table.check_invariants();
 }

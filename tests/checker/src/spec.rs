@@ -41,7 +41,7 @@ use crate::records::{
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
-use limits::{AUDIT_EVENTS_MAX, CLEANUP_MAX, LOG_GAP_MS};
+use limits::{AUDIT_EVENTS_MAX, CLEANUP_MAX, FREE_HAND_OFFS_MAX, LOG_GAP_MS};
 
 pub use expiry::overdue::Overdue;
 pub use views::{HeldLock, LockState};
@@ -128,6 +128,8 @@ pub struct Model {
     left: u32,
     /// Readers that the current command may still admit in addition to that budget.
     readers_left: u32,
+    /// Multi-key grants that the current entry may still hand off without budget.
+    hand_offs_left: u32,
     /// The expired grants and waits that the current command may still remove for its own outcome.
     cleanup_left: u32,
     /// True if the current command has met more of them than it may remove.
@@ -200,6 +202,8 @@ impl Model {
         self.log_index = at.log_index;
         self.repeated = false;
         (self.cleanup_left, self.is_cleanup_pending) = (CLEANUP_MAX, false);
+        self.hand_offs_left = FREE_HAND_OFFS_MAX;
+        let last_wall_ms = self.wall_ms;
         // Ignore a timestamp from another term's leader.
         if let Some(stamp) = at.stamp.filter(|stamp| stamp.term == at.term) {
             if stamp.cluster_ms > self.now_ms + LOG_GAP_MS {
@@ -214,7 +218,7 @@ impl Model {
         // Due work is processed before the command, and again after it. A command has a budget for
         // each pass; an expiry entry has one for both.
         self.left = budget;
-        self.end_expired_licences();
+        self.end_expired_licences(last_wall_ms);
         self.end_due();
         if !is_expire {
             self.left = budget;

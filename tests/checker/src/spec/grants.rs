@@ -208,12 +208,14 @@ impl Model {
         if locks.len() == 1 {
             self.grant_next(resource, None);
         } else {
-            // Each lock goes to its next waiter, in ticket order. The first needs no budget.
+            // Each lock goes to its next waiter, in ticket order. A few per entry need no budget.
             let turns = locks.iter().map(|lock| (self.next_in_queue(lock), lock));
             let mut turns: Vec<_> = turns.filter(|(next, _)| next.is_some()).collect();
             turns.sort_by_key(|(next, _)| *next);
             let left = self.left;
-            self.left = left.max(1);
+            if left == 0 && self.hand_offs_left > 0 {
+                (self.left, self.hand_offs_left) = (1, self.hand_offs_left - 1);
+            }
             for (_, lock) in turns {
                 self.grant_next(lock, None);
             }

@@ -11,7 +11,9 @@ use evermind_lock::licence::Period;
 use evermind_lock::names::{IdentityId, Key, Resource};
 use evermind_lock::outcome::{Limit, Missing, Outcome, Refusal, RevokeReason};
 
-use super::limits::{ALLOWANCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX, PAST_PERIODS_MAX};
+use super::limits::{
+    ALLOWANCE_MAX, EXPIRED_KEYS_PER_UNIT, LAST_USE_EVERY_MS, LICENCES_MAX, PAST_PERIODS_MAX,
+};
 use super::{Model, no};
 use crate::records::{LicenceRecord, UsageRecord};
 
@@ -194,12 +196,17 @@ impl Model {
         }
     }
 
-    /// Ends the waits of expired licences.
-    pub(super) fn end_expired_licences(&mut self) {
+    /// Ends the waits of expired licences and API keys, and charges for the keys that have expired
+    /// since `last_wall_ms`, the wall-clock time of the previous entry.
+    pub(super) fn end_expired_licences(&mut self, last_wall_ms: u64) {
+        let dates = self.terms.values().filter_map(|terms| terms.expires_ms);
+        let is_new = |date: &u64| last_wall_ms < *date && *date <= self.wall_ms;
+        let mut key_count = dates.filter(is_new).count();
         while let Some(&(date, licence)) = self.dates.first()
             && date <= self.wall_ms
         {
             self.dates.pop_first();
+            key_count += self.keys_of(licence).len();
             self.end_waits_of_licence(licence);
         }
         let has_expired =
@@ -208,6 +215,11 @@ impl Model {
         let expired: Vec<KeyId> = expired.map(|(key, _)| *key).collect();
         for key in expired {
             self.end_waits_of_key(key, RevokeReason::KeyExpired);
+        }
+        if self.level >= 2 {
+            for _ in 0..key_count / EXPIRED_KEYS_PER_UNIT {
+                self.spend();
+            }
         }
     }
 

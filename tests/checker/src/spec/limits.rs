@@ -83,6 +83,10 @@ pub(super) const WORK_OF_EXPIRE: u32 = 1_000;
 pub(super) const WORK_OF_COMMAND: u32 = 16;
 /// Expired grants and waits that a command removes to decide its own outcome.
 pub(super) const CLEANUP_MAX: u32 = 64;
+/// Multi-key grants per entry that are handed off although no budget is left.
+pub(super) const FREE_HAND_OFFS_MAX: u32 = 4;
+/// API keys whose expiry costs one unit of the budget.
+pub(super) const EXPIRED_KEYS_PER_UNIT: usize = 64;
 /// The first expiry of a lock's holder in a batch costs one more unit for this many holders.
 pub(super) const HOLDERS_PER_UNIT: usize = 64;
 /// Identities with one kind of due work that take part in one round.

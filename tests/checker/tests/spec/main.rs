@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod coverage;
+mod key_expiry;
 mod plans;
 mod writer;
 
