@@ -114,6 +114,10 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         self.len
     }
 
+    pub(crate) fn hash_key(&self) -> HashKey {
+        self.hash_key
+    }
+
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
         let at = At::of(key, self.hash_key);
         self.groups[at.group].shards[at.shard].get(key)

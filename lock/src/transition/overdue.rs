@@ -6,21 +6,21 @@
 use super::Transition;
 use crate::ids::{KeyId, OpId};
 use crate::level::LEVEL_2;
-use crate::limits::DETACHED_MS;
+use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS};
 use crate::lock_event::WaitEnd;
 use crate::names::Resource;
 use crate::outcome::{Event, HeldReason, Outcome, Refusal};
 use crate::state::State;
 use crate::state::accounts::revocations::Revocation;
+use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::{Waiter, WaitingRequest};
 
 impl State {
     /// Returns `true` if a queued request is still connected: its node has not failed or restarted
-    /// since the request was queued, and its API key is valid.
+    /// since the request was queued.
     fn is_connected(&self, request: &WaitingRequest) -> bool {
         let record = self.node_records.get(request.operation.node);
         record.is_some_and(|record| record.generation() == request.generation)
-            && self.revocations.get(request.caller).is_none()
     }
 }
 
@@ -38,8 +38,17 @@ impl Transition<'_> {
 
     fn is_waiter_current(&self, resource: &Resource, waiter: &Waiter) -> bool {
         let state = &*self.state;
-        let is_revoked = |request: &WaitingRequest| state.revocations.get(request.caller).is_some();
         let is_settled = |name| state.requests.is_settled(resource, name);
+        self.is_waiter_valid(waiter, |key| state.revocations.get(key).is_some())
+            && !(state.has_settled_waits() && waiter.names.iter().any(is_settled))
+    }
+
+    /// Does the checks of [`Self::is_current`], except for requests that their clients abandoned.
+    #[inline]
+    fn is_waiter_valid(&self, waiter: &Waiter, is_revoked: impl Fn(KeyId) -> bool) -> bool {
+        let state = &*self.state;
+        let has_revoked =
+            |requests: &[WaitingRequest]| requests.iter().any(|request| is_revoked(request.caller));
         (waiter.ends_ms() >= state.now_ms
             || state.level() >= LEVEL_2 && !waiter.mode().is_above_limit())
             && waiter
@@ -47,19 +56,37 @@ impl Transition<'_> {
                 .is_none_or(|id| state.sessions.over_ms(id) > state.now_ms)
             && !(state.attachments.has_stale()
                 && waiter.attached.iter().any(|a| !state.is_connected(a)))
-            && (state.revocations.is_empty() || !waiter.requests().any(is_revoked))
-            && !(state.has_settled_waits() && waiter.names.iter().any(is_settled))
+            && (state.revocations.is_empty()
+                || !has_revoked(&waiter.attached) && !has_revoked(&waiter.detached))
     }
 
     /// Returns `true` if [`Self::expire_due_wait`] would change or remove a wait.
     pub(super) fn is_overdue(&self, resource: &Resource, ticket: u64) -> bool {
         let waiter = self.state.locks.waiter(resource, ticket);
-        waiter.is_some_and(|waiter| self.is_waiter_overdue(resource, waiter))
+        waiter.is_some_and(|waiter| {
+            self.has_timed_out(waiter) || !self.is_waiter_current(resource, waiter)
+        })
     }
 
-    pub(super) fn is_waiter_overdue(&self, resource: &Resource, waiter: &Waiter) -> bool {
+    fn has_timed_out(&self, waiter: &Waiter) -> bool {
         let ticket_ms = waiter.ticket_expires_ms.unwrap_or(u64::MAX);
-        waiter.ends_ms().min(ticket_ms) < self.now_ms() || !self.is_waiter_current(resource, waiter)
+        waiter.ends_ms().min(ticket_ms) < self.now_ms()
+    }
+
+    /// Returns the tickets of a lock's overdue waits for more than `limit` permits. Abandoned
+    /// requests do not count: no client reads their outcome, and each costs a lookup.
+    pub(super) fn overdue_above(&self, resource: &Resource, limit: u32) -> Vec<u64> {
+        let (locks, revocations) = (&self.state.locks, &self.state.revocations);
+        let Some(Lock { queue, .. }) = locks.get(resource) else {
+            return Vec::new();
+        };
+        let requests_max = queue.len() * 2 * ATTACHMENTS_PER_WAITER_MAX;
+        let is_revoked = revocations.bulk_lookup(requests_max, locks.records().hash_key());
+        let above = (queue.iter()).filter(|waiter| waiter.mode().permits() > limit);
+        above
+            .filter(|w| self.has_timed_out(w) || !self.is_waiter_valid(w, &is_revoked))
+            .map(|waiter| waiter.ticket)
+            .collect()
     }
 
     /// Processes a waiter's pending timeouts, disconnects and revocations, which may remove it.

@@ -47,12 +47,7 @@ impl Transition<'_> {
     /// the cleanup budget allows. Call this before changing a semaphore's limit, so that the new
     /// limit does not change the outcome of a wait that has already expired.
     pub(crate) fn clean_waits_above(&mut self, resource: &Resource, limit: u32) {
-        let lock = self.state.locks.get(resource);
-        let waiters = lock.into_iter().flat_map(|lock| lock.queue.iter());
-        let above = waiters.filter(|waiter| waiter.mode().permits() > limit);
-        let overdue = above.filter(|waiter| self.is_waiter_overdue(resource, waiter));
-        let tickets: Vec<_> = overdue.map(|waiter| waiter.ticket).collect();
-        for ticket in tickets {
+        for ticket in self.overdue_above(resource, limit) {
             if !self.may_clean(1) {
                 return;
             }

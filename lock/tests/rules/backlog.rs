@@ -3,7 +3,7 @@
 use evermind_lock::command::{Action, Attachment};
 use evermind_lock::limits::{ANSWER_COST, COMMAND_BUDGET, EXPIRE_BUDGET, FREE_HAND_OFFS_MAX};
 use evermind_lock::names::Holder;
-use evermind_lock::outcome::{Limit, Outcome, Refusal};
+use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 
 use crate::log::{Log, operation, resource};
 
@@ -86,4 +86,27 @@ fn an_acquire_hands_off_a_bounded_number_of_expired_multi_key_grants() {
     assert_eq!(events.len(), 2 + FREE_HAND_OFFS_MAX as usize);
     assert_eq!(events.len() + log.own("expire").1.len(), GRANTS);
     log.table.check_invariants();
+}
+
+#[test]
+fn a_lower_limit_does_not_hide_that_an_api_key_was_deleted() {
+    const WAITS: usize = 20;
+    let mut log = upgraded();
+    log.own("add-key 2 acme");
+    log.run("acquire pool holder permits=2");
+    for n in 0..WAITS {
+        let queued = log.run(&format!("acquire pool w{n} permits=2 caller=2"));
+        assert_eq!(queued, Outcome::Queued);
+    }
+    log.now_ms = 1;
+    let mut events = log.own("delete-key-by-id 1 2").1;
+    events.extend(log.own("set-limit pool 1").1);
+    assert_eq!(events.len(), WAITS);
+    for event in events {
+        let Event::WaitEnded { outcome, .. } = event else {
+            panic!("{event:?}");
+        };
+        let is_revoked = matches!(outcome, Outcome::Refused(Refusal::KeyRevoked { .. }));
+        assert!(is_revoked, "{outcome:?}");
+    }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::collections::AdaptiveMap;
+use crate::collections::{AdaptiveMap, HashKey};
 use crate::ids::KeyId;
 use crate::limits::TURNS_PER_ROUND_MAX;
 use crate::outcome::RevokeReason;
@@ -23,6 +23,11 @@ pub(crate) struct Revocation {
 pub(crate) struct Revocations(
     #[serde(serialize_with = "serialize", deserialize_with = "deserialize")] ByKey,
 );
+
+/// The size of the Bloom filter in [`Revocations::bulk_lookup`]: about 3 % false positives.
+const FILTER_BITS_PER_KEY: usize = 32;
+/// The number of keys that can be added to that filter in the time of one lookup in the map.
+const KEYS_PER_LOOKUP: usize = 16;
 
 type ByKey = AdaptiveMap<KeyId, Revocation>;
 
@@ -55,6 +60,32 @@ impl Revocations {
 
     pub(crate) fn get(&self, key: KeyId) -> Option<Revocation> {
         self.0.get(&key).copied()
+    }
+
+    /// Returns a function that tells if a key is invalidated, for about `calls` calls. If that
+    /// saves time, it first builds a Bloom filter with one hash function, so that few valid keys
+    /// need a lookup. `hash_key` prevents chosen collisions; the results do not depend on it.
+    pub(crate) fn bulk_lookup(&self, calls: usize, hash_key: HashKey) -> impl Fn(KeyId) -> bool {
+        let has_filter = self.0.len() < calls * KEYS_PER_LOOKUP;
+        let count = if has_filter { self.0.len() } else { 0 };
+        let bits = (count * FILTER_BITS_PER_KEY).max(64).next_power_of_two();
+        // Multiply-shift hashing.
+        let (factor, shift) = (hash_key.hash([b"API keys", b""]) | 1, 64 - bits.ilog2());
+        #[allow(clippy::cast_possible_truncation, reason = "less than `bits`")]
+        let bit_of = move |key: KeyId| (key.0.wrapping_mul(factor) >> shift) as usize;
+        let mut words = vec![if has_filter { 0 } else { u64::MAX }; bits / 64];
+        if has_filter {
+            self.0.for_each_list(&mut |list| {
+                for (key, _) in list {
+                    let bit = bit_of(*key);
+                    words[bit / 64] |= 1 << (bit % 64);
+                }
+            });
+        }
+        move |key| {
+            let bit = bit_of(key);
+            words[bit / 64] & (1 << (bit % 64)) != 0 && self.get(key).is_some()
+        }
     }
 
     /// Selects an invalidated API key in round-robin order. As `turn` increases, the result cycles
@@ -112,6 +143,21 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn a_bulk_lookup_equals_single_lookups(
+            keys in btree_set(0..300_u64, 0..200),
+            calls in 0..20_usize,
+            hash_key: [u8; 16],
+        ) {
+            let mut revocations = Revocations::default();
+            for key in &keys {
+                let reason = RevokeReason::KeyExpired;
+                revocations.add(KeyId(*key), Revocation { at_ms: 0, reason });
+            }
+            let is_revoked = revocations.bulk_lookup(calls, HashKey(hash_key));
+            prop_assert!((0..300).filter(|key| is_revoked(KeyId(*key))).eq(keys));
+        }
+
         #[test]
         fn adding_at_once_equals_adding_one_by_one(
             batches in [btree_set(0..300_u64, 0..200), btree_set(0..300_u64, 0..200)],

@@ -16,28 +16,33 @@ impl Model {
     /// Returns `true` if a waiter has no due work that must be processed before a grant. From
     /// cluster version 2, a waiter that is still queued after its window may be granted.
     pub(in crate::spec) fn can_be_granted(&self, resource: &Resource, ticket: u64) -> bool {
-        let Some(waiter) = self.waiter_at(resource, ticket) else {
-            return false;
-        };
+        self.waiter_at(resource, ticket).is_some_and(|waiter| {
+            let is_settled = |name| self.is_settled(resource, name);
+            self.is_valid(waiter) && !waiter.names.iter().any(is_settled)
+        })
+    }
+
+    /// As [`Self::can_be_granted`], but ignores settled requests.
+    fn is_valid(&self, waiter: &WaiterRecord) -> bool {
         let is_revoked = |request: &WaitingRequest| self.revoked.contains_key(&request.caller);
         let session = waiter.terms.session;
         (waiter.ends_ms() >= self.now_ms || self.level >= 2 && !waiter.wants_too_much())
             && session.is_none_or(|id| self.over_since_ms(id) > self.now_ms)
             && waiter.attached.iter().all(|r| self.is_connected(r))
             && !waiter.requests().any(is_revoked)
-            && !waiter
-                .names
-                .iter()
-                .any(|name| self.is_settled(resource, name))
+    }
+
+    /// Returns `true` if any work is due on a waiter, other than refusing settled requests.
+    pub(in crate::spec) fn has_lapsed(&self, waiter: &WaiterRecord) -> bool {
+        waiter.ends_ms() < self.now_ms
+            || waiter.position_ends_ms.is_some_and(|ms| ms < self.now_ms)
+            || !self.is_valid(waiter)
     }
 
     /// Returns `true` if any work is due on a waiter.
     pub(in crate::spec) fn is_overdue(&self, resource: &Resource, ticket: u64) -> bool {
-        self.waiter_at(resource, ticket).is_some_and(|waiter| {
-            waiter.ends_ms() < self.now_ms
-                || waiter.position_ends_ms.is_some_and(|ms| ms < self.now_ms)
-                || !self.can_be_granted(resource, ticket)
-        })
+        self.waiter_at(resource, ticket)
+            .is_some_and(|waiter| self.has_lapsed(waiter) || !self.can_be_granted(resource, ticket))
     }
 
     /// Processes what is due on one waiter, in the order in which it happened.

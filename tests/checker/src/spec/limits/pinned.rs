@@ -107,11 +107,13 @@ impl Model {
     }
 
     /// Ends the due waits for more than `limit` permits, so that they keep their original reason.
+    /// A settled request may get either reason, because its client does not read it.
     fn clean_waits_above(&mut self, resource: &Resource, limit: u32) {
         let queue = self.queues.get(resource).into_iter().flatten();
         let above = queue.filter(|(_, waiter)| waiter.terms.mode.permits() > limit);
         for ticket in above.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
-            if self.is_overdue(resource, ticket) && self.may_clean(1) {
+            let waiter = self.waiter_at(resource, ticket);
+            if waiter.is_some_and(|waiter| self.has_lapsed(waiter)) && self.may_clean(1) {
                 self.process_waiter(resource, ticket);
             }
         }
