@@ -42,7 +42,8 @@ macro_rules! cases {
 cases! {
     Action::Acquire(_) => locks::acquire_starts_32_grants, locks::acquire_ends_64_own_waits,
         locks::acquire_copies_64_semaphores, locks::acquire_meets_2048_expired_holders,
-        locks::acquire_as_api_keys_expire, locks::acquire_in_full_cluster;
+        locks::acquire_as_api_keys_expire, locks::acquire_in_full_cluster,
+        locks::own_waits_as_api_keys_expire, locks::own_waits_in_full_cluster;
     Action::Resume(_) => locks::resume_starts_32_grants;
     Action::Extend(_) => locks::extend_settles_8192_waits;
     Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers;
@@ -51,7 +52,8 @@ cases! {
     Action::DetachNode { .. } => locks::detach_heavy_waits;
     Action::ForceRelease(_) => locks::force_64_keys_with_all_records;
     Action::EvictWaiter(_) => locks::evict_heavy_wait;
-    Action::SetLimit(_) => locks::limit_ends_10000_waits, locks::limit_as_api_keys_expire;
+    Action::SetLimit(_) => locks::limit_ends_10000_waits, locks::limit_as_api_keys_expire,
+        locks::limit_as_node_fails;
     Action::Session(_) => locks::close_hands_over_64_keys;
     Action::CloseSession(_) => locks::force_close_hands_over_64_keys;
     Action::KeepSessions(_) => locks::keep_1000_sessions;
@@ -60,7 +62,8 @@ cases! {
         expiry::expire_in_1000_semaphores, expiry::expire_grants_in_full_semaphores,
         expiry::expire_for_16000_tenants, expiry::expire_all_api_keys,
         expiry::expire_all_licences,
-        expiry::expire_clients_in_full_cluster, expiry::expire_waits_in_full_cluster;
+        expiry::expire_clients_in_full_cluster, expiry::expire_waits_in_full_cluster,
+        expiry::expire_waits_as_api_keys_expire;
     Action::CreateLicence(_) => admin::create_licence;
     Action::UpdateLicence(_) => admin::renew_licence;
     Action::RevokeLicence(_) => admin::revoke_licence;

@@ -97,8 +97,8 @@ pub(crate) fn expire_for_16000_tenants(w: &mut World) -> Action {
     Action::Expire
 }
 
-/// All licences and all their API keys expire at once, and each key has a waiting request. This
-/// step has no budget, and precedes every action.
+/// All licences and all their API keys expire at once, and each key has a waiting request. The
+/// budget does not stop this step, which precedes every action.
 pub(crate) fn expire_all_api_keys(w: &mut World) -> Action {
     for _ in 0..58 {
         let tenant = w.tenant();
@@ -116,6 +116,11 @@ pub(crate) fn expire_all_api_keys(w: &mut World) -> Action {
 pub(crate) fn expire_all_licences(w: &mut World) -> Action {
     w.fill_api_keys();
     Action::Expire
+}
+
+pub(crate) fn expire_waits_as_api_keys_expire(w: &mut World) -> Action {
+    w.fills.push(World::fill_api_keys);
+    abandoned_waits(w, 0)
 }
 
 pub(crate) fn expire_waits_in_full_cluster(w: &mut World) -> Action {

@@ -17,8 +17,8 @@ use crate::world::{SHORT_MS, Tenant, World, key, keys, long_key, text};
 pub(crate) const SHORT: Lifetime = Lifetime::Lease { ms: SHORT_MS };
 pub(crate) const LONG: Lifetime = Lifetime::Lease { ms: LEASE_MS_MAX };
 
-/// Each key has an expired grant on two keys. Removing it grants the other key, and 63 more with
-/// long queues, to a heavy wait.
+/// Each key has an expired grant on two keys. Removing it frees the other key for a heavy wait,
+/// which takes 63 more keys with long queues.
 fn chain(w: &mut World) -> Acquire {
     let tenant = w.tenant();
     let sets: Vec<_> = (1..=CLEANUP_BUDGET as usize / 2).map(key_set).collect();
@@ -39,13 +39,13 @@ pub(crate) fn acquire_starts_32_grants(w: &mut World) -> Action {
     Action::Acquire(chain(w))
 }
 
-/// The expiry of API keys has no budget, so its time adds to the command's time.
+/// The budget does not stop the expiry of API keys, so its time adds to the command's time.
 pub(crate) fn acquire_as_api_keys_expire(w: &mut World) -> Action {
     w.fills.push(World::fill_api_keys);
     acquire_starts_32_grants(w)
 }
 
-/// As [`acquire_as_api_keys_expire`], and each of the 2,048 granted keys is in a full shard.
+/// As [`acquire_as_api_keys_expire`], and each of the waits' 2,048 keys is in a full shard.
 pub(crate) fn acquire_in_full_cluster(w: &mut World) -> Action {
     w.fills.push(|w| w.fill_cluster(false));
     acquire_as_api_keys_expire(w)
@@ -85,6 +85,16 @@ pub(crate) fn acquire_ends_64_own_waits(w: &mut World) -> Action {
         }
     }
     Action::Acquire(acquire)
+}
+
+pub(crate) fn own_waits_as_api_keys_expire(w: &mut World) -> Action {
+    w.fills.push(World::fill_api_keys);
+    acquire_ends_64_own_waits(w)
+}
+
+pub(crate) fn own_waits_in_full_cluster(w: &mut World) -> Action {
+    w.fills.push(|w| w.fill_cluster(false));
+    own_waits_as_api_keys_expire(w)
 }
 
 /// Each key is a full semaphore with one expired holder.
@@ -236,7 +246,7 @@ pub(crate) fn evict_heavy_wait(w: &mut World) -> Action {
 }
 
 /// Every waiter is heavy and needs more than the new limit. Another tenant's settled waits are
-/// pending, so that every name is looked up.
+/// pending.
 pub(crate) fn limit_ends_10000_waits(w: &mut World) -> Action {
     let (tenant, other) = (w.tenant(), w.tenant());
     w.holders(&tenant, &long_key(0), HOLDERS_PER_RESOURCE_MAX, LONG);
@@ -264,6 +274,21 @@ pub(crate) fn limit_ends_10000_waits(w: &mut World) -> Action {
 pub(crate) fn limit_as_api_keys_expire(w: &mut World) -> Action {
     w.fills.push(World::fill_api_keys);
     limit_ends_10000_waits(w)
+}
+
+/// As [`limit_as_api_keys_expire`], and the requests of a failed node are pending, so that the node
+/// of every request is looked up.
+pub(crate) fn limit_as_node_fails(w: &mut World) -> Action {
+    let action = limit_as_api_keys_expire(w);
+    let (tenant, node, incarnation) = (w.tenant(), 3, 1);
+    let own = std::mem::replace(&mut w.node, node);
+    for _ in 0..1_000 {
+        let wait = w.request(&tenant, key(0));
+        w.acquire(wait);
+    }
+    w.node = own;
+    w.last.push(Action::DetachNode { node, incarnation });
+    action
 }
 
 pub(crate) fn close_hands_over_64_keys(w: &mut World) -> Action {
