@@ -86,7 +86,7 @@ describe('the packed packages', () => {
     expect(await smoke('smoke.cjs')).toEqual({ token: expect.any(Number) as number, refused: true });
   });
 
-  test('use sockets only in Node', async () => {
+  test('use node:http only in Node', async () => {
     const script = `console.log(import.meta.resolve('@evermind-sh/sdk'))`;
     for (const runtime of ['node', 'bun', 'deno', 'workerd', 'browser']) {
       // Bun and Deno also match the condition `node`.

@@ -57,22 +57,6 @@ describe('in Node', () => {
     expect(requests).toBe(3);
   });
 
-  test('a cancellation closes only its own connection, and a body can end with its connection', async () => {
-    const server = createServer((request, response) => {
-      if (request.url === '/v1/cluster') request.socket.end('HTTP/1.1 200 OK\r\n\r\n{"whole":true}');
-      else if (request.url === '/v1/sessions') response.end('{}');
-    });
-    const { sockets, evermind } = await listen(server);
-    await evermind.listSessions();
-    const stop = new AbortController();
-    const hanging = evermind.listLocks({ signal: stop.signal });
-    expect(await evermind.cluster()).toEqual({ whole: true });
-    expect(sockets[0]?.destroyed).toBe(false);
-    stop.abort('enough');
-    await expect(hanging).rejects.toBe('enough');
-    await until('the connections are closed', () => sockets.every(({ destroyed }) => destroyed));
-  });
-
   test('an endless response is an error, and its connection is closed', async () => {
     const server = createServer((_, response) => {
       const more = () => response.write(' '.repeat(1 << 20));

@@ -10,7 +10,7 @@ export interface ApiKeyOptions extends CallOptions {
   readonly licenceKey: string;
   /** One or several nodes, as `http://host:port`. Default: `EVERMIND_BASE_URL`, or else `evermind dev`. */
   readonly endpoint?: string | readonly string[] | undefined;
-  /** Sends the requests. Default: a built-in HTTP client in Node, elsewhere the global `fetch`. */
+  /** Sends the requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
   readonly fetch?: Fetch | undefined;
 }
 
