@@ -317,7 +317,11 @@ impl Connection {
         }
         self.stream.set_read_timeout(Some(left))?;
         let mut chunk = [0; 8192];
-        let length = self.stream.read(&mut chunk)?;
+        let length = match self.stream.read(&mut chunk) {
+            // A read with a timeout fails when its process is stopped and continued: see signal(7).
+            Err(error) if error.kind() == ErrorKind::Interrupted => return self.fill(deadline),
+            length => length?,
+        };
         self.unread.extend_from_slice(&chunk[..length]);
         Ok(length)
     }
