@@ -8,6 +8,7 @@ mod journal;
 mod proxy;
 mod run;
 mod scope;
+mod stall;
 mod step;
 
 use std::process::ExitCode;
@@ -111,7 +112,7 @@ fn judge(suite: &Suite, case: &Case) -> Outcome {
     let (verdict, detail) = if case.sets_clock() && driver::libfaketime().is_none() {
         let why = "libfaketime is not installed; to install it: apt-get install faketime";
         (Verdict::Skipped, why.to_owned())
-    } else if let Err(error) = suite.run(case) {
+    } else if let Err(error) = stall::run(case.tight, || suite.run(case)) {
         let again = reproduction(&case.name, &suite.driver);
         (Verdict::Failed, format!("{error:#}\nrun again: {again}"))
     } else {
