@@ -28,12 +28,20 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         &connect.endpoints,
         &connect.api_key,
     )?));
-    report(&connect.id, "ok", json!({}));
+    report(&connect.id, "ok", json!({ "batches": true }));
 
     // Each command holds a sender until it has finished.
     let (running, mut all_finished) = mpsc::channel::<()>(1);
     while let Some(line) = lines.recv().await {
-        driver.start(serde_json::from_str(&line)?, running.clone());
+        // The commands of an array all start before the runtime runs any other task.
+        let commands = if line.starts_with('[') {
+            serde_json::from_str(&line)?
+        } else {
+            vec![serde_json::from_str(&line)?]
+        };
+        for command in commands {
+            driver.start(command, running.clone());
+        }
     }
     drop(running);
     all_finished.recv().await;

@@ -58,6 +58,7 @@ const OPERATIONS = {
   connect({ endpoints, apiKey }) {
     endpoint = endpoints;
     evermind = new Evermind({ apiKey, endpoint });
+    return { batches: true };
   },
   async acquire(command, signal) {
     const { fencingToken, config, remaining } = await evermind.acquire(terms(command, signal));
@@ -111,8 +112,7 @@ const OPERATIONS = {
   close: () => evermind.close(),
 };
 
-createInterface({ input: process.stdin }).on('line', async (line) => {
-  const command = JSON.parse(line);
+async function run(command) {
   const { id, op, until } = command;
   const controller = new AbortController();
   pending.set(id, controller);
@@ -125,4 +125,6 @@ createInterface({ input: process.stdin }).on('line', async (line) => {
   } finally {
     pending.delete(id);
   }
-});
+}
+
+createInterface({ input: process.stdin }).on('line', (line) => [JSON.parse(line)].flat().forEach(run));

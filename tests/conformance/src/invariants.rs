@@ -16,12 +16,19 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
     let requests = journal.find(Log::Requests, &json!({}));
     let mut secrets: Vec<&str> = credentials.to_vec();
     let mut operations = BTreeMap::new();
+    // Otherwise a driver could avoid the checks that only apply to a client that batches.
+    let declared = journal.find(Log::Reports, &json!({"batches": true}));
+    ensure!(
+        !declared.is_empty() || requests.iter().all(|request| request["batched"] != true),
+        "the client sent a batch, but the result of connect has no `batches`"
+    );
     for request in &requests {
         let path = plain(&request["path"]);
         ensure!(
             !path.starts_with("/v1/locks/"),
             "a key is in the path {path}"
         );
+        ensure!(path != "/v1/batch", "a batch is malformed");
         if path == "/v1/sessions" {
             secrets.extend(request["response"]["id"].as_str());
         } else if !path.starts_with("/lock/") {
@@ -79,6 +86,16 @@ mod tests {
         for header in ["7", "7/8", "7/0", "7/5;6-8", "7/5;4-4", "7/5;9-8", &many] {
             assert!(check_header(header).is_err(), "{header}");
         }
+    }
+
+    #[test]
+    fn a_batch_must_be_declared() {
+        let journal = Journal::new();
+        let keep_alive = json!({"path": "/v1/sessions/keepalive", "batched": true});
+        journal.add(Log::Requests, keep_alive);
+        assert!(check(&journal, &[]).is_err());
+        journal.add(Log::Reports, json!({"type": "ok", "batches": true}));
+        assert!(check(&journal, &[]).is_ok());
     }
 
     #[test]

@@ -1,4 +1,5 @@
 //! The record of one case: every request that the proxy saw, and every line of the driver.
+//! Each operation of a batch is recorded as a request.
 
 use std::time::Instant;
 
@@ -70,10 +71,12 @@ impl Journal {
         entries.sort_by(|a, b| at(a).total_cmp(&at(b)));
         let line = |entry: &Value| {
             let text = match entry["target"].as_str() {
-                Some(target) => "endpoint header rule status answered closed body response"
-                    .split(' ')
-                    .filter_map(|field| Some(format!(" {field}={}", entry.get(field)?)))
-                    .fold(target.to_owned(), |text, field| text + &field),
+                Some(target) => {
+                    "op request endpoint header rule status answered closed body response"
+                        .split(' ')
+                        .filter_map(|field| Some(format!(" {field}={}", entry.get(field)?)))
+                        .fold(target.to_owned(), |text, field| text + &field)
+                }
                 None => format!("driver: {entry}"),
             };
             format!("{:8.0} {text:.ENTRY_CHARS_MAX$}", at(entry))

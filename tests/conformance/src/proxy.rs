@@ -1,6 +1,7 @@
 //! The proxy of one case: one endpoint for each node. It records every request and applies rules.
 
 mod message;
+mod operations;
 mod rule;
 
 use std::future::pending;
@@ -20,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use self::message::Message;
+use self::operations::{Operation, Operations};
 use self::rule::Action;
 pub(crate) use self::rule::Rule;
 use crate::journal::{Journal, Log, matches};
@@ -124,43 +126,54 @@ impl Shared {
         let mut cut_before = self.cut_before.subscribe();
         loop {
             let request = Message::read(&mut from_client).await?;
-            let (index, rule) = self.admit(request.entry(endpoint));
+            let operations = self.admit(request, endpoint);
+            let (index, rule) = (operations.all[0].index, operations.rule());
             let cut_after = rule.cut_after.map_or(Duration::MAX, Duration::from_millis);
             let is_usable = tokio::select! {
                 biased;
-                result = self.exchange(index, &request, &rule, node, &mut to_client) => result.is_ok(),
+                result = self.exchange(&operations, &rule, node, &mut to_client) => result.is_ok(),
                 // The client disconnected. Dropping the exchange passes that on to the node.
                 _ = from_client.fill_buf() => false,
                 _ = cut_before.wait_for(|before| index < *before) => false,
                 () = sleep(cut_after) => false,
             };
-            (self.journal).note(index, "closed", json!(self.journal.now()));
+            self.note_time(&operations, "closed");
             ensure!(is_usable, "closed");
         }
     }
 
-    /// Records a request, and returns its index and its rule.
-    fn admit(&self, mut entry: Value) -> (usize, Rule) {
-        let mut rules = self.rules.lock();
-        let applies = |rule: &&mut Rule| {
-            let mut fields = rule.when.iter();
-            rule.times != Some(0) && fields.all(|(name, pattern)| matches(pattern, &entry[name]))
-        };
-        let rule = rules.iter_mut().find(applies).map(|rule| {
-            rule.times = rule.times.map(|times| times - 1);
-            rule.clone()
-        });
-        if let Some(rule) = &rule {
-            entry["rule"] = json!(rule.name);
+    fn note_time(&self, operations: &Operations, field: &str) {
+        let now = self.journal.now();
+        for operation in &operations.all {
+            self.journal.note(operation.index, field, json!(now));
         }
-        let index = self.journal.add(Log::Requests, entry);
-        (index, rule.unwrap_or_default())
+    }
+
+    /// Records the operations of a request, and selects their rules.
+    fn admit(&self, request: Message, endpoint: usize) -> Operations {
+        let entries = request.entries(endpoint);
+        let is_batch = entries[0]["batched"] == true;
+        let mut rules = self.rules.lock();
+        let first = self.journal.len(Log::Requests);
+        let all = entries.into_iter().map(|mut entry| {
+            entry["request"] = json!(first);
+            let rule = take_rule(&mut rules, &entry);
+            if let Some(rule) = &rule {
+                entry["rule"] = json!(rule.name);
+            }
+            let index = self.journal.add(Log::Requests, entry);
+            Operation::new(index, rule.unwrap_or_default(), is_batch)
+        });
+        Operations {
+            request,
+            all: all.collect(),
+            is_batch,
+        }
     }
 
     async fn exchange(
         &self,
-        index: usize,
-        request: &Message,
+        operations: &Operations,
         rule: &Rule,
         node: SocketAddr,
         to_client: &mut OwnedWriteHalf,
@@ -170,15 +183,21 @@ impl Shared {
             (Some(Action::DropRequest), _) => bail!("dropped"),
             (Some(Action::Hang), _) => pending().await,
             (None, Some(reply)) => {
-                return (self.respond(index, &Message::of_reply(reply), to_client)).await;
+                return (self.respond(operations, &Message::of_reply(reply), to_client)).await;
             }
             _ => {}
         }
         let mut node = BufReader::new(TcpStream::connect(node).await?);
-        node.write_all(&request.bytes("keep-alive")).await?;
-        let mut response = Message::read(&mut node).await?;
-        self.journal.note(index, "response", response.json());
-        self.journal.note(index, "status", json!(response.status()));
+        let mut response = Message::ok(&json!([]));
+        if let Some(request) = operations.for_node() {
+            node.write_all(&request.bytes("keep-alive")).await?;
+            response = Message::read(&mut node).await?;
+        }
+        for (index, mut result) in operations.node_results(&response) {
+            self.journal.note(index, "response", result["body"].take());
+            self.journal.note(index, "status", result["status"].take());
+        }
+        operations.rewrite(&mut response);
         sleep(Duration::from_millis(rule.delay_response)).await;
         match (rule.then, &rule.reply) {
             (Some(Action::DropResponse), None) => bail!("dropped"),
@@ -189,17 +208,13 @@ impl Shared {
             }
             _ => {}
         }
-        if let (Value::Object(mut fields), false) = (response.json(), rule.patch.is_empty()) {
-            fields.extend(rule.patch.clone());
-            response.body = serde_json::to_vec(&fields)?;
-        }
-        self.respond(index, &response, to_client).await?;
+        self.respond(operations, &response, to_client).await?;
         // A stream lasts until either side closes its connection.
         while response.is_stream() {
             let bytes = node.fill_buf().await?.to_vec();
             ensure!(!bytes.is_empty(), "closed");
             node.consume(bytes.len());
-            self.hang_if_frozen(index).await;
+            self.hang_if_frozen(operations).await;
             to_client.write_all(&bytes).await?;
         }
         Ok(())
@@ -207,13 +222,15 @@ impl Shared {
 
     async fn respond(
         &self,
-        index: usize,
+        operations: &Operations,
         response: &Message,
         to: &mut OwnedWriteHalf,
     ) -> Result<()> {
-        self.hang_if_frozen(index).await;
-        self.journal.note(index, "status", json!(response.status()));
-        (self.journal).note(index, "answered", json!(self.journal.now()));
+        self.hang_if_frozen(operations).await;
+        for (index, mut result) in operations.client_results(response) {
+            self.journal.note(index, "status", result["status"].take());
+        }
+        self.note_time(operations, "answered");
         let connection = if response.is_stream() {
             "close"
         } else {
@@ -222,9 +239,19 @@ impl Shared {
         Ok(to.write_all(&response.bytes(connection)).await?)
     }
 
-    async fn hang_if_frozen(&self, index: usize) {
-        if index < *self.frozen_before.lock() {
+    async fn hang_if_frozen(&self, operations: &Operations) {
+        if operations.all[0].index < *self.frozen_before.lock() {
             pending::<()>().await;
         }
     }
+}
+
+/// Returns the first rule that applies to a journal entry, and counts that use of it.
+fn take_rule(rules: &mut [Rule], entry: &Value) -> Option<Rule> {
+    let rule = rules.iter_mut().find(|rule| {
+        let mut fields = rule.when.iter();
+        rule.times != Some(0) && fields.all(|(name, pattern)| matches(pattern, &entry[name]))
+    })?;
+    rule.times = rule.times.map(|times| times - 1);
+    Some(rule.clone())
 }

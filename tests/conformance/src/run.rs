@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use evermind_harness::TestCluster;
 use evermind_harness::client::Client;
 use evermind_harness::http::Request;
+use evermind_harness::licence::Licence;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -19,7 +20,7 @@ use crate::invariants;
 use crate::journal::{Journal, Log, matches};
 use crate::proxy::Proxy;
 use crate::scope::{Query, Scope};
-use crate::step::{Call, Fault, Find, Http, Process, Simple, Step, WITHIN_MS};
+use crate::step::{Block, Call, Fault, Find, Http, Process, Simple, Step, WITHIN_MS};
 
 const POLL_EVERY: Duration = Duration::from_millis(25);
 
@@ -48,12 +49,17 @@ impl Suite {
             direct: self.cluster.client_with(1, &key),
             scope: Scope::new(journal.clone()),
             calls: 0,
+            together: None,
+            cluster: &self.cluster,
+            licence: &licence,
         };
         (run.scope.values).insert("licenceKey".to_owned(), json!(licence.key));
         let urls = &run.proxy.urls;
         let connect = json!({"op": "connect", "endpoints": urls, "apiKey": key, "gives": "ok"});
         let connected = run.step(&connect);
         drop(starting);
+        let batches = run.scope.lookup("#1.batches").unwrap_or(json!(false));
+        run.scope.values.insert("batches".to_owned(), batches);
         connected
             .and_then(|()| run.steps(&case.steps))
             .and_then(|()| invariants::check(&journal, &[&key, &licence.key]))
@@ -65,36 +71,59 @@ impl Suite {
     }
 }
 
-struct Run {
+struct Run<'a> {
     driver: Driver,
     proxy: Proxy,
     /// The runner's own client, which bypasses the proxy.
     direct: Client,
     scope: Scope,
     calls: usize,
+    /// The commands of the `together` block that is running.
+    together: Option<Vec<Value>>,
+    cluster: &'a TestCluster,
+    licence: &'a Licence,
 }
 
-impl Run {
+impl Run<'_> {
     fn steps(&mut self, steps: &[Value]) -> Result<()> {
         for step in steps {
-            let rows = match &step["repeat"] {
-                Value::Null => {
-                    self.step(step).with_context(|| step.to_string())?;
-                    continue;
-                }
-                Value::Array(rows) => rows.clone(),
-                count => (0..count.as_u64().context("repeat")?)
-                    .map(Value::from)
-                    .collect(),
-            };
-            let inner = step["steps"].as_array().context("repeat needs steps")?;
-            for (n, row) in rows.into_iter().enumerate() {
-                self.scope.values.insert("n".to_owned(), json!(n));
-                self.scope.values.insert("row".to_owned(), row.clone());
-                self.steps(inner).with_context(|| format!("row {row}"))?;
+            if step.get("steps").is_some() {
+                self.block(serde_json::from_value(step.clone())?)?;
+            } else {
+                self.step(step).with_context(|| step.to_string())?;
             }
         }
         Ok(())
+    }
+
+    fn block(&mut self, block: Block) -> Result<()> {
+        if let Some(condition) = &block.condition {
+            let value = evaluate(condition, &|name| self.scope.lookup(name))?;
+            if !value.as_bool().context("`if` needs a boolean")? {
+                return Ok(());
+            }
+        }
+        if block.together {
+            let outer = self.together.replace(Vec::new());
+            ensure!(outer.is_none(), "`together` is nested");
+        }
+        let repeat = block.repeat.unwrap_or_default();
+        let rows = match expand(&repeat, &|name| self.scope.lookup(name))? {
+            Value::Null => self.steps(&block.steps).map(|()| Vec::new())?,
+            Value::Array(rows) => rows,
+            count => (0..count.as_u64().context("repeat")?)
+                .map(Value::from)
+                .collect(),
+        };
+        for (n, row) in rows.into_iter().enumerate() {
+            let values = &mut self.scope.values;
+            values.insert("n".to_owned(), json!(n));
+            values.insert("row".to_owned(), row.clone());
+            values.extend(block.name.clone().map(|name| (name, row.clone())));
+            (self.steps(&block.steps)).with_context(|| format!("row {row}"))?;
+        }
+        let commands = self.together.take_if(|_| block.together);
+        commands.map_or(Ok(()), |commands| self.driver.send(&commands.into()))
     }
 
     fn step(&mut self, step: &Value) -> Result<()> {
@@ -114,6 +143,11 @@ impl Run {
             Simple::Check(condition) => self.check(&condition)?,
             Simple::Eventually(condition) => retry(None, || self.check(&condition))?,
             Simple::Sleep(ms) => thread::sleep(Duration::from_secs_f64(ms.max(0.0) / 1e3)),
+            Simple::Charged(attempts) => retry(None, || {
+                let used = self.cluster.used(1, self.licence);
+                ensure!(matches(&attempts, &json!(used)), "found {used}");
+                Ok(())
+            })?,
             Simple::Lift(name) => self.proxy.lift(&name)?,
             Simple::Clock(offset_seconds) => self.driver.set_clock(offset_seconds)?,
             Simple::OpenRequests(Fault::Cut) => self.proxy.cut(),
@@ -142,7 +176,10 @@ impl Run {
         let sent = json!({"sent": self.scope.journal.now()});
         let is_new = self.scope.values.insert(id.clone(), sent).is_none();
         ensure!(is_new, "the name {id} is taken");
-        self.driver.send(&call.command.into())?;
+        match &mut self.together {
+            Some(commands) => commands.push(call.command.into()),
+            None => self.driver.send(&call.command.into())?,
+        }
         (call.gives).map_or(Ok(()), |gives| self.result(&id, &gives, None))
     }
 

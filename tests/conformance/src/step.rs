@@ -18,6 +18,24 @@ pub(crate) enum Step {
     Simple(Simple),
 }
 
+/// Steps within a step. Each inner step is expanded only when it runs.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Block {
+    /// The block is skipped unless this expression is true.
+    #[serde(rename = "if")]
+    pub(crate) condition: Option<String>,
+    /// A list of rows, or their number.
+    pub(crate) repeat: Option<Value>,
+    /// A second name for the row, which an inner `repeat` does not overwrite.
+    #[serde(rename = "as")]
+    pub(crate) name: Option<String>,
+    /// The driver gets the commands of all rows in one line, when the block ends.
+    #[serde(default)]
+    pub(crate) together: bool,
+    pub(crate) steps: Vec<Value>,
+}
+
 /// A command for the driver.
 #[derive(Deserialize)]
 pub(crate) struct Call {
@@ -73,6 +91,7 @@ pub(crate) enum Simple {
     Check(String),
     Eventually(String),
     Sleep(f64),
+    Charged(Value),
     Lift(String),
     Clock(i64),
     OpenRequests(Fault),

@@ -8,16 +8,24 @@ use serde_json::{Map, Value, json};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use super::rule::Reply;
-use crate::expression::plain;
+
+/// The `op` of each operation that a batch may contain, with the path of its single request.
+const BATCH_OPS: [(&str, &str); 4] = [
+    ("acquire", "/lock/acquire"),
+    ("extend", "/lock/extend"),
+    ("release", "/lock/release"),
+    ("keepAlive", "/v1/sessions/keepalive"),
+];
 
 /// A request or a response.
+#[derive(Clone)]
 pub(super) struct Message {
     /// The request line or the status line.
     line: String,
     /// Names are in lower case.
     headers: Vec<(String, String)>,
     /// Empty for a stream, whose chunks are still to be read.
-    pub(super) body: Vec<u8>,
+    body: Vec<u8>,
 }
 
 impl Message {
@@ -36,11 +44,8 @@ impl Message {
     }
 
     pub(super) fn of_reply(reply: &Reply) -> Self {
-        let status = reply.status;
-        let problem = |code| json!({"code": code, "status": status, "message": "injected"});
-        let body = (reply.code.as_ref()).map_or_else(|| reply.body.clone(), problem);
-        let body = plain(&body);
-        let kind = if body.starts_with('{') {
+        let (status, body) = (reply.status, reply.text());
+        let kind = if body.starts_with(['{', '[']) {
             "application/json"
         } else {
             "text/html"
@@ -51,6 +56,15 @@ impl Message {
             line: format!("HTTP/1.1 {status} Injected"),
             headers: headers.into_iter().collect(),
             body: body.into_bytes(),
+        }
+    }
+
+    /// Returns a response with the status 200.
+    pub(super) fn ok(body: &Value) -> Self {
+        Self {
+            line: "HTTP/1.1 200 Injected".to_owned(),
+            headers: vec![("content-type".to_owned(), "application/json".to_owned())],
+            body: body.to_string().into_bytes(),
         }
     }
 
@@ -77,6 +91,15 @@ impl Message {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
+    pub(super) fn set_json(&mut self, body: &Value) {
+        self.body = body.to_string().into_bytes();
+    }
+
+    /// Returns the elements of the body, or `None` if it is not a JSON array.
+    pub(super) fn elements(&self) -> Option<Vec<Value>> {
+        serde_json::from_slice(&self.body).ok()
+    }
+
     /// Serializes the message, with `connection` as the value of that header.
     pub(super) fn bytes(&self, connection: &str) -> Vec<u8> {
         let mut head = format!("{}\r\nconnection: {connection}\r\n", self.line);
@@ -91,8 +114,9 @@ impl Message {
         [head.as_bytes(), b"\r\n", &self.body].concat()
     }
 
-    /// Returns the journal entry of a request.
-    pub(super) fn entry(&self, endpoint: usize) -> Value {
+    /// Returns the journal entries of a request: one, or one for each operation of a batch. An
+    /// operation has the `path` of its single request. A malformed batch keeps its own path.
+    pub(super) fn entries(&self, endpoint: usize) -> Vec<Value> {
         let target = self.second_word();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decode = |text: &str| {
@@ -103,22 +127,41 @@ impl Message {
             .filter_map(|pair| pair.split_once('='))
             .map(|(name, value)| (name.to_owned(), decode(value)))
             .collect();
-        let mut entry = json!({
-            "endpoint": endpoint, "target": target, "path": path, "query": query,
-            "body": self.json(),
-        });
-        let client = self.header("evermind-client");
-        if let Some((client, header)) = client.zip(self.header("evermind-operation")) {
-            let mut numbers = header.split(['/', ';']).map(|n| n.parse::<u64>().ok());
-            entry["sequence"] = json!(numbers.next());
-            entry["mark"] = json!(numbers.next());
-            entry["operation"] = json!(format!("{client}/{}", entry["sequence"]));
-            entry["client"] = json!(client);
-            entry["header"] = json!(header);
-            entry["opens"] = json!(header.contains(";open"));
-        }
-        entry
+        let entry = |path: &str, body: &Value, batched: bool, number: Option<(&str, &str)>| {
+            let entry = json!({
+                "endpoint": endpoint, "target": target, "path": path, "query": query,
+                "body": body, "batched": batched,
+            });
+            with_number(entry, number)
+        };
+        let of_element = |element: &Value| {
+            let (op, path) = BATCH_OPS.iter().find(|(op, _)| element["op"] == *op)?;
+            let number = (element["client"].as_str()).zip(element["operation"].as_str());
+            let mut entry = entry(path, &element["body"], true, number);
+            entry["op"] = json!(op);
+            Some(entry)
+        };
+        let elements = (self.elements()).filter(|all| path == "/v1/batch" && !all.is_empty());
+        let batch = elements.and_then(|all| all.iter().map(of_element).collect());
+        batch.unwrap_or_else(|| {
+            let number = (self.header("evermind-client")).zip(self.header("evermind-operation"));
+            vec![entry(path, &self.json(), false, number)]
+        })
     }
+}
+
+/// Adds the fields that come from the values of `Evermind-Client` and `Evermind-Operation`.
+fn with_number(mut entry: Value, number: Option<(&str, &str)>) -> Value {
+    if let Some((client, header)) = number {
+        let mut numbers = header.split(['/', ';']).map(|n| n.parse::<u64>().ok());
+        entry["sequence"] = json!(numbers.next());
+        entry["mark"] = json!(numbers.next());
+        entry["operation"] = json!(format!("{client}/{}", entry["sequence"]));
+        entry["client"] = json!(client);
+        entry["header"] = json!(header);
+        entry["opens"] = json!(header.contains(";open"));
+    }
+    entry
 }
 
 async fn read_line(from: &mut (impl AsyncBufRead + Unpin)) -> Result<String> {

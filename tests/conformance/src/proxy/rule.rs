@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-/// A fault for the requests that match `when`. The default rule forwards a request unchanged.
+use crate::expression::plain;
+
+/// A fault for the requests that match `when`. Each operation of a batch counts as a request. The
+/// default rule forwards a request unchanged.
 #[derive(Deserialize, Clone, Default)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Rule {
@@ -36,6 +39,8 @@ pub(crate) enum Action {
     DropResponse,
     /// Keeps the connection open. The node does not get the request.
     Hang,
+    /// Acts as a node at which the lock is held: answers `queued` in a batch, and otherwise hangs.
+    Queue,
     /// Holds the node's response back until the rule is lifted.
     Buffer,
 }
@@ -51,4 +56,26 @@ pub(crate) struct Reply {
     pub(crate) body: Value,
     #[serde(default)]
     pub(crate) headers: BTreeMap<String, String>,
+    /// Answers a whole batch, even if the body is a JSON object.
+    #[serde(default)]
+    pub(crate) whole: bool,
+}
+
+impl Reply {
+    pub(super) fn text(&self) -> String {
+        let problem = |code| json!({"code": code, "status": self.status, "message": "injected"});
+        plain(&(self.code.as_ref()).map_or_else(|| self.body.clone(), problem))
+    }
+
+    /// Returns the reply as the result of one operation of a batch, or `None` if it answers the
+    /// whole batch. A body that is not a JSON object can only come from a proxy.
+    pub(super) fn batch_result(&self) -> Option<Value> {
+        let body = serde_json::from_str(&self.text()).ok();
+        let body = body.filter(|body: &Value| body.is_object() && !self.whole)?;
+        let mut result = json!({"status": self.status, "body": body});
+        if let Some(seconds) = self.headers.get("retry-after") {
+            result["retryAfter"] = json!(seconds.parse::<u64>().ok());
+        }
+        Some(result)
+    }
 }
