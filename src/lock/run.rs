@@ -66,8 +66,8 @@ pub(super) struct Args {
     /// --max-hold and --lock-delay as the holder did
     #[arg(long, requires = "uuid", verbatim_doc_comment)]
     adopt: bool,
-    /// Keep the lock closed until this time after the grant, even if the command exits earlier; at
-    /// most --lease. `lock run` does not wait for it
+    /// Keep others from acquiring the lock for at least this long after the grant; at most --lease.
+    /// `lock run` still exits as soon as the command does
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     min_hold: Option<Duration>,
     /// Store the command line in the lock's metadata, where other clients can see it

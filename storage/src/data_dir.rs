@@ -170,7 +170,7 @@ impl DataDir {
         let settled = before.enrolment.settled();
         assert!(
             settled.is_none() || (settled, before.node) == (enrolment.settled(), node),
-            "a node never leaves its cluster or changes its node id"
+            "the cluster id and node id of a data directory never change"
         );
         self.update(
             disk,

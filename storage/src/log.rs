@@ -98,8 +98,8 @@ impl LogOptions {
         );
     }
 
-    /// Returns the maximum payload bytes of a frame (one batch of records), such that it fits a
-    /// segment file after the segment's header.
+    /// Returns the largest payload of a frame (one batch of records), in bytes. The frame and the
+    /// segment header must fit in one segment file.
     fn payload_bytes_max(&self) -> usize {
         let room = usize::try_from(self.segment_bytes).expect("a segment's size fits usize")
             - frame::SECTOR_BYTES;

@@ -72,8 +72,8 @@ pub(crate) async fn decision(
         .map_err(Problem::from)
 }
 
-/// Waits for the result of a Raft proposal, and builds the response. `reply` converts the expected
-/// outcome, and returns any other outcome as `Err`.
+/// Waits for the result of a Raft proposal, and builds the response. The `reply` callback turns the
+/// expected outcome into a response, and returns any other outcome as `Err`.
 pub(crate) async fn write<B: Backend>(
     state: &AppState<B>,
     write: impl Future<Output = Result<Decision, NodeError>>,

@@ -19,8 +19,8 @@ const CHECK_AFTER: Duration = Duration::from_millis(800);
 /// Readiness probes stop this long after a call starts. The call then relies on normal retries.
 const CHECK_UNTIL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The time to wait for a ready node if a majority is unreachable. The wait starts after
-/// [`CHECK_AFTER`], and must end within the 3 s that a fail-fast call may take.
+/// The time that a fail-fast call waits for any node to report ready. If none does, the call fails.
+/// [`CHECK_AFTER`] plus this time must stay below 3 s, the documented limit of a fail-fast call.
 const SILENT_MAX: Duration = Duration::from_millis(1_600);
 /// The time to wait for a ready node if a majority responds, and so may be electing a leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use crate::state::{State, Subject};
 use crate::transition::Transition;
 
 /// Grants a lock, queues the request, or refuses it. A request that resumes an interrupted wait
-/// joins the tail of the queue; `progress` contains the time and the quota that it already used.
+/// joins the tail of the queue; `progress` has its waiting time and its charged attempts so far.
 pub(super) fn run(
     t: &mut Transition<'_>,
     operation: OpId,

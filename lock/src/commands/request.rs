@@ -69,7 +69,7 @@ impl Request<'_> {
         t.lock_held(&self.resource, keys, reason, attempts)
     }
 
-    /// Returns the cluster time at which the wait began, including any part before an interruption.
+    /// Returns the cluster time at which the request first began to wait. Resuming keeps this time.
     fn since_ms(&self, t: &Transition<'_>) -> u64 {
         t.now_ms().saturating_sub(self.progress.waited_ms)
     }

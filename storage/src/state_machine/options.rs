@@ -39,7 +39,7 @@ pub struct StateMachineOptions {
     pub synced: watch::Receiver<Option<LogId>>,
     /// The observer that receives the results of applied log entries.
     pub observer: Arc<dyn Observer>,
-    /// The maximum number of expired leases and queued acquires removed while applying one log
-    /// entry. Must be equal on all nodes of a cluster.
+    /// The maximum total of expired leases and timed-out waits that one log entry removes. Must be
+    /// equal on all nodes of a cluster.
     pub apply_budget: ApplyBudget,
 }

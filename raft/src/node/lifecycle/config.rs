@@ -180,8 +180,8 @@ pub struct Environment {
     pub tables: Arc<dyn TableEngine>,
     /// Segment and cache sizes of the log.
     pub log: LogOptions,
-    /// Maximum number of expired leases and queued acquires that are removed while applying one log
-    /// entry. Must be equal on all nodes.
+    /// The maximum total of expired leases and timed-out waits that one log entry removes. Must be
+    /// equal on all nodes.
     pub apply_budget: ApplyBudget,
     /// Connects to peers.
     pub connector: Arc<dyn Connect>,

@@ -98,9 +98,9 @@ pub(crate) struct Operations {
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
-    /// The permits of operations that were cancelled after they were sent, and the time of sending.
-    /// Each is kept until its decision arrives or is overdue, or else a client could exceed its
-    /// lane by disconnecting.
+    /// The permit and send time of each operation that was cancelled after it was sent. The permit
+    /// is held until the result arrives or times out. Otherwise a client could bypass its limit on
+    /// operations in flight by disconnecting.
     cancelled_permits: BTreeMap<u64, (Permit, Duration)>,
     /// An upper bound on the number of `waits` with `is_unconfirmed` set.
     unconfirmed: usize,

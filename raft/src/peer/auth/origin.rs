@@ -36,7 +36,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
             if own(of.node, of.incarnation) {
                 Ok(())
             } else {
-                Err("a disconnect notice for a client that is not connected to the sender")
+                Err("a disconnect notice for a client of another node")
             }
         }
         Action::DetachNode { node, incarnation } => {

@@ -50,7 +50,7 @@ fn the_cluster_is_kept_from_the_moment_in_which_it_is_settled() {
 }
 
 #[test]
-#[should_panic(expected = "never leaves its cluster")]
+#[should_panic(expected = "of a data directory never change")]
 fn a_node_never_leaves_its_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = open(dir.path()).unwrap();
