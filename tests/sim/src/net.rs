@@ -277,7 +277,9 @@ impl Inner {
 
     fn tick(&mut self, now_us: u64) {
         self.now_us = now_us;
-        let ids: Vec<u64> = self.connections.keys().copied().collect();
+        // Most connections are idle in most steps.
+        let busy = self.connections.iter().filter(|(_, c)| c.is_busy(now_us));
+        let ids: Vec<u64> = busy.map(|(id, _)| *id).collect();
         for id in ids {
             for side in [0, 1] {
                 self.deliver(id, side);

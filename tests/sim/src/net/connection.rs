@@ -127,6 +127,11 @@ impl Connection {
         matches!(self.pipes[side].flight.front(), Some((Some(due), _)) if *due <= now_us)
     }
 
+    /// Returns `true` if a segment or an acknowledgement is due in either direction.
+    pub(super) fn is_busy(&self, now_us: u64) -> bool {
+        (0..2).any(|side| self.is_due(side, now_us) || self.pipes[side].to_acknowledge > 0)
+    }
+
     /// Delays all segments from this side.
     pub(super) fn delay(&mut self, side: usize, until_us: u64) {
         let pipe = &mut self.pipes[side];
