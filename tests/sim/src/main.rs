@@ -14,6 +14,10 @@ use evermind_sim::run::{self, Report};
 use evermind_sim::trace::Trace;
 use serde_json::json;
 
+/// The allocator of the server. The system's allocator makes a seed slower.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Run simulated clusters, one seed after another.
 #[derive(Debug, Parser)]
 struct Args {
