@@ -217,6 +217,7 @@ impl<'a> HedgedCall<'a> {
         let timeout = self.nodes.response_timeout;
         let timeout = (self.queued.as_ref()).map_or(timeout, |queued| queued.timeout(now, timeout));
         self.tries += 1;
+        self.call.is_hedge = !self.in_flight.is_empty();
         self.in_flight.push(InFlight {
             outcome: Box::pin(self.nodes.send(endpoint, self.call.clone(), timeout)),
             operation: self.call.operation.clone(),

@@ -48,6 +48,9 @@ pub(crate) struct Call {
     pub(crate) operation: Option<Arc<Operation>>,
     /// The type of the call in a batch. `None` if the call always needs its own request.
     pub(crate) batch_op: Option<BatchOp>,
+    /// True if an earlier request of the call is unanswered. That may be a stalled batch, so a
+    /// hedged request is never batched.
+    pub(crate) is_hedge: bool,
     /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
@@ -63,6 +66,7 @@ impl Call {
             is_operation: false,
             operation: None,
             batch_op: None,
+            is_hedge: false,
             creates: None,
             authorization: None,
             closes: false,

@@ -2,11 +2,15 @@
 //!
 //! A batch only replaces the transport of one attempt. Each call keeps its own operation number,
 //! timeout, retries and hedging, and gets the reply that a single request would have got.
+//!
+//! No call fails because it was batched: without a usable result, it is repeated as a single
+//! request under its number.
 
 mod codec;
 mod lane;
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,9 +28,10 @@ use crate::transport::{Call, Reply, Transport, TransportError};
 
 /// A call with a larger body is sent alone, so every queued call fits in an empty batch.
 const CALL_BYTES_MAX: usize = BODY_BYTES_MAX / 4;
-/// A node that does not accept batches gets single requests for this long. It may then have been
-/// upgraded.
-const PAUSE: Duration = Duration::from_mins(1);
+/// After a failed batch, its endpoint gets only single requests for this long.
+const PAUSE: Duration = Duration::from_secs(10);
+/// A batch without a response after this long has failed. A batch never waits for a lock.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// The calls that wait for a request to one endpoint.
 pub(crate) struct Batcher {
@@ -104,6 +109,8 @@ impl Batcher {
                         operation.queued(reply.received);
                     }
                 }
+                // The limit may apply only to batches. If not, the single request gets a 429 too.
+                Ok(Outcome::Sent(Ok(reply))) if reply.status == 429 => {}
                 Ok(Outcome::Sent(outcome)) => return Ok(outcome),
                 Ok(Outcome::Single(own)) => slot = own,
                 Err(_) => {
@@ -120,6 +127,7 @@ impl Batcher {
 
     fn takes(&self, op: BatchOp, call: &Call, pinned: Option<&Arc<Pinned>>) -> bool {
         (op != BatchOp::Acquire || pinned.is_some())
+            && !call.is_hedge
             && (call.body.as_ref()).is_some_and(|body| body.len() <= CALL_BYTES_MAX)
             && !call.operation.as_ref().is_some_and(|it| it.is_queued())
             && (self.paused_until.lock()).is_none_or(|until| until <= Moment::now())
@@ -146,35 +154,41 @@ impl Batcher {
     /// Sends a batch, and gives each call its outcome. Continues if the calls are cancelled.
     async fn exchange(self: Arc<Self>, transport: Arc<Transport>, batch: Batch, _slot: Slot) {
         let (call, count) = (batch.body.into_call(), batch.callers.len());
-        let shared = match transport.send(&self.endpoint, &call, batch.timeout).await {
-            Ok(Ok(reply)) if reply.status == 200 => match codec::split(&reply, count) {
+        let mut request = pin!(transport.send(&self.endpoint, &call, batch.timeout));
+        let outcome = tokio::time::timeout(STALLED_AFTER, &mut request).await;
+        let is_stalled = outcome.is_err();
+        // The calls must count an attempt as failed if it may have been applied.
+        let failure = match outcome {
+            Ok(Ok(Ok(reply))) if reply.status == 200 => match codec::split(&reply, count) {
                 Ok(replies) => {
                     for (caller, reply) in batch.callers.into_iter().zip(replies) {
                         let _ = caller.send(Outcome::Sent(Ok(reply)));
                     }
                     return;
                 }
-                Err(why) => {
-                    self.pause();
-                    Some(Err(TransportError::Broken(why)))
-                }
+                Err(why) => Some(TransportError::Broken(why)),
             },
-            // A single request would have got the same reply.
-            Ok(Ok(reply)) if matches!(reply.status, 401 | 408 | 429 | 500..=599) => Some(Ok(reply)),
-            Ok(Err(error)) => Some(Err(error)),
-            // Nothing was applied: an older node returns 404, and a proxy may return 403 or 413.
-            Ok(Ok(_)) | Err(_) => {
-                self.pause();
-                None
+            Ok(
+                Ok(Ok(Reply {
+                    status: 400..=499, ..
+                }))
+                | Err(_),
+            ) => None,
+            Ok(Ok(Ok(Reply { status, .. }))) => {
+                Some(TransportError::Broken(format!("HTTP {status} for a batch")))
             }
+            Ok(Ok(Err(error))) => Some(error),
+            Err(_) => Some(TransportError::TimedOut),
         };
-        for caller in batch.callers {
-            let _ = caller.send(shared.clone().map_or(Outcome::Single(None), Outcome::Sent));
-        }
-    }
-
-    fn pause(&self) {
         *self.paused_until.lock() = Some(Moment::now().plus(PAUSE));
+        for caller in batch.callers {
+            let failure = failure.clone().map(Err);
+            let _ = caller.send(failure.map_or(Outcome::Single(None), Outcome::Sent));
+        }
+        if is_stalled {
+            // The batch may still be applied, so its cancelled acquires must still be released.
+            let _ = request.await;
+        }
     }
 }
 

@@ -128,7 +128,7 @@ async fn stalled_requests_do_not_hold_back_later_calls() {
     let mut calls = Vec::new();
     for count in 1..=12 {
         calls.push(acquire_all(&client, 0..2));
-        until(|| node.seen().len() == count).await;
+        until(|| node.seen().len() >= count).await;
     }
 }
 
@@ -136,17 +136,17 @@ async fn stalled_requests_do_not_hold_back_later_calls() {
 async fn an_operation_fails_alone() {
     let decide = |operation: &Value| match operation["body"]["key"].as_str() {
         Some("free") => (404, r#"{"code":"lock_not_found"}"#.to_owned()),
-        Some("limited") => (429, r#"{},"retryAfter":3600"#.to_owned()),
+        Some("later") => (503, r#"{"code":"restoring"},"retryAfter":3600"#.to_owned()),
         _ => succeed(operation),
     };
     let node = Node::computing(move |seen| async move { seen.answer(decide) }).await;
     let client = client(&[&node]);
     for round in 1..=2 {
         let release = |key| client.release(key, "u");
-        let (free, limited, held) = tokio::join!(release("free"), release("limited"), release("k"));
+        let (free, later, held) = tokio::join!(release("free"), release("later"), release("k"));
         assert_eq!(free.unwrap_err().code(), Some(&Code::LockNotFound));
         let hour = Some(Duration::from_hours(1));
-        assert!(matches!(limited, Err(Error::Refused(problem)) if problem.retry_after == hour));
+        assert!(matches!(later, Err(Error::Refused(problem)) if problem.retry_after == hour));
         held.unwrap();
         assert_eq!(batches(&node), round);
     }
@@ -174,14 +174,28 @@ async fn a_queued_acquire_is_repeated_alone_and_its_deadline_counts_from_the_rep
 }
 
 #[tokio::test]
-async fn a_node_without_batches_gets_single_requests() {
-    for status in [404, 413] {
+async fn an_operation_that_is_limited_only_in_a_batch_is_repeated_alone_at_once() {
+    let node = Node::computing(async |seen| {
+        if seen.is_batch() {
+            seen.answer(|_| (429, r#"{},"retryAfter":3600"#.to_owned()))
+        } else {
+            seen.answer(succeed)
+        }
+    });
+    let node = node.await;
+    acquire_all(&client(&[&node]), 0..3).join_all().await;
+    assert_eq!((node.seen().len(), batches(&node)), (4, 1));
+}
+
+#[tokio::test]
+async fn an_endpoint_that_fails_only_batches_gets_single_requests() {
+    // 0 stands for no response.
+    for status in [0, 200, 302, 400, 401, 404, 413, 429, 500, 503] {
         let node = Node::computing(move |seen| async move {
-            let refusal = (status, r#"{"code":"not_found"}"#.to_owned());
-            if seen.is_batch() {
-                refusal
-            } else {
-                seen.answer(succeed)
+            match status {
+                _ if !seen.is_batch() => seen.answer(succeed),
+                0 => pending().await,
+                _ => (status, "<html>".to_owned()),
             }
         });
         let node = node.await;
@@ -223,10 +237,10 @@ async fn a_cancelled_acquire_is_released_even_if_its_batch_outlasts_the_first_re
     // The node is frozen until the client has given up one release, and has sent another.
     let (requests, _) = watch::channel(0);
     let node = Node::computing(move |seen| {
-        requests.send_modify(|count| *count += 1);
+        requests.send_modify(|count| *count += u32::from(seen.line.contains("/release ")));
         let mut requests = requests.subscribe();
         async move {
-            let _ = requests.wait_for(|count| *count >= 3).await;
+            let _ = requests.wait_for(|count| *count >= 2).await;
             seen.answer(succeed)
         }
     });
@@ -237,9 +251,13 @@ async fn a_cancelled_acquire_is_released_even_if_its_batch_outlasts_the_first_re
     drop(cancelled);
     neighbour.join_all().await;
     let sent = node.operations();
-    assert_eq!(sent[3]["op"], "release");
-    assert_eq!(sent[3]["body"]["uuid"], sent[0]["body"]["uuid"]);
-    assert_eq!(sent[3]["client"], sent[0]["client"]);
+    let second = sent
+        .iter()
+        .filter(|it| it["op"] == "release")
+        .nth(1)
+        .unwrap();
+    assert_eq!(second["body"]["uuid"], sent[0]["body"]["uuid"]);
+    assert_eq!(second["client"], sent[0]["client"]);
 }
 
 /// Stores an operation's outcome as a node does, and drops the outcomes that it reports as settled.
