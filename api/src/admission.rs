@@ -19,6 +19,6 @@ pub(crate) enum Purpose {
     Keep,
     Read,
     /// A batch, before its body is read. It uses a connection, and never waits for a lock. The rate
-    /// limits count its operations instead.
+    /// limits also count each of its operations.
     Batch,
 }

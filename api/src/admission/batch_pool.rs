@@ -20,17 +20,22 @@ use crate::contract::problem::Problem;
 /// many again, so that acquires cannot displace them.
 const SHARED_MAX: usize = 16_384;
 
+/// The number of operations of each class that an identity can have although the shared part is
+/// full: one slot of the reserve.
+const NEWCOMER_MAX: usize = 48;
+const RESERVED: usize = RESERVED_SLOTS * NEWCOMER_MAX;
+
 // 20,000 operations remain for 10,000 single requests and their cancellations.
-const _: () = assert!(2 * (SHARED_MAX + RESERVED_SLOTS) as u64 + 20_000 <= OPEN_OPERATIONS_MAX);
+const _: () = assert!(2 * (SHARED_MAX + RESERVED) as u64 + 20_000 <= OPEN_OPERATIONS_MAX);
 
 /// A number of operations for each class: [`ACQUIRES`] and [`KEEPS`].
 type Counts = [usize; 2];
-/// Acquires, and operations of an unknown type.
+/// Acquires, and all operations of API keys without the `acquire` permission.
 const ACQUIRES: usize = 0;
 /// Extends, releases and keep-alives.
 const KEEPS: usize = 1;
 
-/// Counts the operations of batches, from their arrival until their results are written.
+/// Counts the valid operations of batches, from their arrival until their results are written.
 #[derive(Default)]
 pub(crate) struct BatchPool(Mutex<InUse>);
 
@@ -75,7 +80,9 @@ impl Reservation {
         let mut in_use = self.pool.0.lock();
         let InUse { all, by_identity } = &mut *in_use;
         let own = by_identity.entry(self.identity.clone()).or_default();
-        if !has_room(own[class], all[class], SHARED_MAX, RESERVED_SLOTS) {
+        let is_newcomer = own[class] < NEWCOMER_MAX;
+        let used = if is_newcomer { 0 } else { own[class] };
+        if !has_room(used, all[class], SHARED_MAX, RESERVED) {
             return Err(Problem::new(
                 Code::RateLimited,
                 "this identity has too many batched operations in progress on this node: send fewer at once, or use another node",
@@ -144,7 +151,7 @@ mod tests {
         let acquires: Vec<_> = (0..100).map(|n| fill(&pool, n, Purpose::Acquire)).collect();
         assert_eq!(acquires[0].counts, [SHARED_MAX / 2, 0]);
         assert_eq!(acquires[1].counts, [SHARED_MAX / 4, 0]);
-        assert_eq!(acquires[99].counts, [1, 0]);
+        assert_eq!(acquires[99].counts, [NEWCOMER_MAX, 0]);
         assert_eq!(fill(&pool, 0, Purpose::Keep).counts, [0, SHARED_MAX / 2]);
         drop(acquires);
         let in_use = pool.0.lock();

@@ -65,6 +65,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
         let subject = match self.policy {
             "licence" => "per licence, excluding extend and release",
             "licence-holding" => "per licence for extend and release",
+            "licence-batches" => "per licence for /v1/batch",
             "licence-keys" => "per licence for /api-key",
             "licence-force" => "per licence for forced changes",
             _ => "per address",
@@ -97,20 +98,25 @@ const KEEP_FACTOR: NonZeroU32 = NonZeroU32::new(10).expect("10 is not 0");
 /// The floor of the rate limit for extends and releases, so that short leases can still be renewed.
 const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 0");
 
-/// The two rate limits of each licence: one for acquires and reads, and one for extends and
+/// The rate limits of each licence: one for acquires and reads, and one for extends and
 /// releases. Limits are not per API key, because clients can create more keys. API keys from the
 /// node's configuration belong to their identity's built-in licence.
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,
+    /// Counts batches before their operations are known. It is the sum of the other two limits, so
+    /// it refuses no client that stays within them.
+    batches: Rate<LicenceId>,
 }
 
 impl LicenceRate {
     pub(crate) fn new(per_second: NonZeroU32) -> Self {
         let keeping = (per_second.saturating_mul(KEEP_FACTOR)).max(KEEP_PER_SECOND_MIN);
+        let batches = keeping.saturating_add(per_second.get());
         Self {
             requests: Rate::new(per_second, "licence", LICENCES_MAX),
             keeping: Rate::new(keeping, "licence-holding", LICENCES_MAX),
+            batches: Rate::new(batches, "licence-batches", LICENCES_MAX),
         }
     }
 
@@ -119,7 +125,7 @@ impl LicenceRate {
         let rate = match purpose {
             Purpose::Acquire | Purpose::Read => &self.requests,
             Purpose::Keep => &self.keeping,
-            Purpose::Batch => return Ok(()),
+            Purpose::Batch => &self.batches,
         };
         rate.check_licence(licence)
     }

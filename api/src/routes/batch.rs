@@ -12,21 +12,24 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::SessionStep;
+use evermind_lock::key_terms::Permission;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
-use evermind_protocol::{BatchOp, STATUS_QUEUED};
+use evermind_protocol::{BatchOp, STATUS_QUEUED, SessionIdRequest};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::header::AUTHORIZATION;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use tokio::task::yield_now;
 
 use self::request::Operation;
-use self::results::{Results, Success, SuccessBody};
+use self::results::{Results, Success, SuccessBody, check_size};
 use super::audit::RequestId;
 use crate::admission::Purpose;
 use crate::admission::browsers::Browser;
 use crate::backend::Backend;
+use crate::contract::decode;
 use crate::contract::problem::Problem;
 use crate::operations::acquire::{Acquired, IfQueued, acquire};
 use crate::operations::{held, read, session};
@@ -50,6 +53,9 @@ const BYTES_PER_TURN: usize = 32 * 1024;
 /// A batch never waits for a lock. An acquire that has to wait gets the status 202. It keeps its
 /// queue position if the client repeats it at `/lock/acquire` within 1 s. After a lost response,
 /// repeat each operation with its own `operation` or `idempotencyKey`.
+///
+/// Repeat an operation that gets 429 as a single request. A keep-alive also gets 429 if its list of
+/// forced releases is too long for a batch.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/batch", operation_id = "batch", tag = "locks",
     request_body(content = ref("#/components/schemas/BatchRequest")),
@@ -81,22 +87,34 @@ pub(crate) async fn decide<B: Backend>(
     })?;
     mutant!(BatchResultsReversed: operations.reverse());
 
-    // 3. Apply the limits to each operation, valid or not.
-    let mut reservation = state.batch_pool.reservation(&key.identity);
+    // 3. Apply the rate limit to each operation, valid or not. If it refuses them all, one error
+    //    replaces their results.
+    let mut is_any_admitted = false;
     for (op, operation) in &mut operations {
         let purpose = match op {
             Some(BatchOp::Acquire) => Purpose::Acquire,
             Some(BatchOp::Extend | BatchOp::Release | BatchOp::KeepAlive) => Purpose::Keep,
             None => Purpose::Read,
         };
-        let admitted = check_rate(&state, key, purpose).and_then(|()| reservation.add(purpose));
-        if let Err(problem) = admitted {
-            state.refusal_log.note(key.licence, &problem);
-            *operation = Err(problem);
+        match check_rate(&state, key, purpose) {
+            Ok(()) => is_any_admitted = true,
+            Err(problem) => *operation = Err(problem),
         }
     }
+    if !is_any_admitted && let Some((_, Err(problem))) = operations.pop() {
+        return Err(problem);
+    }
 
-    // 4. Start the operations in order, and encode their results in order.
+    // 4. Start the operations in order, and encode their results in order. Only a valid operation
+    //    needs room in the pool. A key that cannot hold locks must not displace extends or releases.
+    let reservation = Mutex::new(state.batch_pool.reservation(&key.identity));
+    let may_hold =
+        (key.terms.as_ref()).is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
+    let reserve = |purpose| {
+        let purpose = if may_hold { purpose } else { Purpose::Acquire };
+        let added = reservation.lock().add(purpose);
+        added.inspect_err(|problem| state.refusal_log.note(key.licence, problem))
+    };
     let request_id = head.extensions.get::<RequestId>();
     let request_id = request_id.and_then(|id| id.0.to_str().ok());
     let ops = operations.iter().map(|(op, _)| *op).collect();
@@ -110,7 +128,7 @@ pub(crate) async fn decide<B: Backend>(
             }
             yield_now().await;
         }
-        running.push_back(run(&state, &caller, operation));
+        running.push_back(run(&state, &caller, operation, &reserve));
     }
     let mut yielded_at = 0;
     while let Some(result) = running.next().await {
@@ -120,24 +138,30 @@ pub(crate) async fn decide<B: Backend>(
             yield_now().await;
         }
     }
-    Ok(results.respond(reservation))
+    drop(running);
+    Ok(results.respond(reservation.into_inner()))
 }
 
 fn check_rate<B>(state: &AppState<B>, key: &FoundKey, purpose: Purpose) -> Result<(), Problem> {
-    (state.licence_rate.as_ref()).map_or(Ok(()), |rate| rate.check(key.licence, purpose))
+    (state.licence_rate.as_ref())
+        .map_or(Ok(()), |rate| rate.check(key.licence, purpose))
+        .inspect_err(|problem| state.refusal_log.note(key.licence, problem))
 }
 
 /// Runs one operation until its first decision, for at most [`crate::Limits::answer_margin`].
+/// `reserve` takes room in the pool of batched operations.
 async fn run<B: Backend>(
     state: &AppState<B>,
     caller: &Authentication,
     operation: Result<Operation<'_>, Problem>,
+    reserve: &(impl Fn(Purpose) -> Result<(), Problem> + Sync),
 ) -> Result<Success<B::Pending>, Problem> {
     let operation = operation?;
     let (body, headers) = (operation.body.as_bytes(), Ok(operation.retry_headers()));
     let result = match operation.op {
         BatchOp::Acquire => {
             let (wanted, idempotency) = read::acquire(state, body, headers)?;
+            reserve(Purpose::Acquire)?;
             let (reply, pending) =
                 acquire(state, caller, &wanted, idempotency, IfQueued::Report).await?;
             let status = match reply.body {
@@ -148,18 +172,23 @@ async fn run<B: Backend>(
         }
         BatchOp::Extend => {
             let (wanted, idempotency) = read::extend(state, body, headers)?;
+            reserve(Purpose::Keep)?;
             mutant!(BatchedExtendLosesNumber: let idempotency = None);
             let reply = held::extend(state, caller, wanted, idempotency).await?;
             reply.result(200, SuccessBody::Extend)
         }
         BatchOp::Release => {
             let (wanted, idempotency) = read::release(state, body, headers)?;
+            reserve(Purpose::Keep)?;
             let reply = held::release(state, caller, wanted, idempotency).await?;
             reply.result(200, SuccessBody::Release)
         }
         BatchOp::KeepAlive => {
+            let _: SessionIdRequest = decode::body_with_secrets(body)?;
+            reserve(Purpose::Keep)?;
             let reply =
                 session::decide_by_body(state, caller, body, SessionStep::KeepAlive).await?;
+            reply.body.as_ref().map_or(Ok(()), check_size)?;
             reply.result(200, SuccessBody::KeepAlive)
         }
     };

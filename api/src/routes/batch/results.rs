@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use evermind_lock::key_set::KeySet;
 use evermind_lock::mutant;
-use evermind_protocol::{BatchOp, BatchResult, Extended, Released, STATUS_QUEUED, Session};
+use evermind_protocol::{BatchOp, BatchResult, Code, Extended, Released, STATUS_QUEUED, Session};
 use http::Response;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -28,6 +28,25 @@ const QUEUED_KEPT: Duration = Duration::from_secs(1);
 
 /// The initial size of the response buffer for each operation: enough for a usual grant.
 const RESULT_BYTES: usize = 384;
+
+/// The maximum size in bytes of the forced releases in one result. It keeps the result of a
+/// keep-alive below 4 KiB, and so 256 of them below 1 MiB.
+const FORCED_BYTES_MAX: usize = 3584;
+
+/// Fails with 429 if the result of a keep-alive is too large for a batch. The forced releases are
+/// not lost: every keep-alive lists them again.
+pub(super) fn check_size(session: &Session) -> Result<(), Problem> {
+    // Escaping at most doubles a text. The field names and the fencing token take under 64 bytes.
+    let forced = session.force_released.iter();
+    let sizes = forced.map(|lock| 2 * (lock.key.len() + lock.reason.len()) + 64);
+    if sizes.sum::<usize>() <= FORCED_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Code::RateLimited,
+        "this session has too many forced releases to list in a batch: repeat the keep-alive as a single request",
+    ))
+}
 
 /// The body of the result of an operation that has not failed.
 #[derive(Serialize)]

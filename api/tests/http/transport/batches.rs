@@ -1,6 +1,7 @@
 //! `POST /v1/batch`: its operations behave like single requests.
 
-use std::num::NonZeroU32;
+mod limits;
+
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -8,7 +9,6 @@ use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_raft::api::NodeError;
 use http::{Request, Response};
-use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
 use crate::support::fake::{Answer, Ends, Fake};
@@ -42,13 +42,12 @@ async fn batch(server: &Server, operations: &[Value]) -> Vec<Value> {
 }
 
 /// Sends a batch without a connection, so that nothing writes its response.
-async fn unwritten(app: &App, operations: &[Value]) -> Response<Body> {
-    let mut request = Request::post("/v1/batch").header("host", "t");
-    for line in right_headers() {
-        let (name, value) = line.split_once(": ").unwrap();
-        request = request.header(name, value);
-    }
-    let request = request.body(json!(operations).to_string().into());
+async fn unwritten(app: &App, key: &str, operations: &[Value]) -> Response<Body> {
+    let request = Request::post("/v1/batch")
+        .header("host", "t")
+        .header("authorization", format!("Bearer {key}"))
+        .header("content-type", "application/json")
+        .body(json!(operations).to_string().into());
     app.call(request.unwrap(), [127, 0, 0, 1].into()).await
 }
 
@@ -225,7 +224,7 @@ async fn a_disconnect_cancels_every_acquire() {
 async fn the_grants_of_a_response_that_is_not_written_are_released() {
     let fake = Fake::new(Answer::Grant);
     let app = App::new(fake.clone(), Limits::default(), Access::default());
-    drop(unwritten(&app, &[acquire("a"), acquire("b")]).await);
+    drop(unwritten(&app, API_KEY, &[acquire("a"), acquire("b")]).await);
     let ends = Ends {
         begun: 2,
         delivered: 0,
@@ -245,49 +244,6 @@ async fn an_undecided_acquire_does_not_hold_its_batch_for_its_window() {
     let results = batch(&server, &[long, json!(0), release("a")]).await;
     assert_eq!(statuses(&results), [504, 400, 504]);
     assert_eq!(server.fake.ends().abandoned, 1);
-}
-
-#[tokio::test]
-async fn the_rate_limit_counts_operations_even_if_they_are_invalid() {
-    let limits = Limits {
-        licence_requests_per_second: NonZeroU32::new(3),
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
-    let mut operations = vec![json!(0), json!({ "op": "acquire" })];
-    operations.extend(vec![acquire("a"); 100]);
-    operations.push(release("a"));
-    let results = batch(&server, &operations).await;
-    let statuses = statuses(&results);
-    assert_eq!(statuses[..3], [400, 400, 200]);
-    assert_eq!(statuses[102], 200, "releases have their own limit");
-    // The bucket may gain tokens meanwhile.
-    assert!(server.fake.acquires().len() < 30);
-    let limited = results.iter().find(|result| result["status"] == 429);
-    assert_eq!(limited.unwrap()["retryAfter"], 1);
-}
-
-#[tokio::test]
-async fn an_identity_that_has_used_its_share_of_acquires_can_still_release() {
-    let app = App::new(
-        Fake::new(Answer::Grant),
-        Limits::default(),
-        Access::default(),
-    );
-    let statuses_of = async |operations: &[Value]| {
-        let body = unwritten(&app, operations).await.into_body();
-        let bytes = body.collect().await.unwrap().to_bytes();
-        statuses(&serde_json::from_slice::<Vec<Value>>(&bytes).unwrap())
-    };
-    // Invalid operations count too, until their response is written.
-    let invalid = vec![json!({ "op": "acquire" }); 256];
-    let mut responses = Vec::new();
-    for _ in 0..32 {
-        responses.push(unwritten(&app, &invalid).await);
-    }
-    assert_eq!(statuses_of(&[acquire("a"), release("a")]).await, [429, 200]);
-    responses.pop();
-    assert_eq!(statuses_of(&[acquire("a")]).await, [200]);
 }
 
 #[tokio::test]

@@ -114,6 +114,9 @@ export interface paths {
          *     A batch never waits for a lock. An acquire that has to wait gets the status 202. It keeps its
          *     queue position if the client repeats it at `/lock/acquire` within 1 s. After a lost response,
          *     repeat each operation with its own `operation` or `idempotencyKey`.
+         *
+         *     Repeat an operation that gets 429 as a single request. A keep-alive also gets 429 if its list of
+         *     forced releases is too long for a batch.
          */
         post: operations["batch"];
         delete?: never;
