@@ -47,7 +47,7 @@ enum Stage {
         before: Option<Answer>,
     },
     /// Granted, but not yet delivered to the client.
-    Granted(Arc<NodeState>, OpId),
+    Granted(OperationHandle),
     Ended,
 }
 
@@ -205,7 +205,7 @@ impl Acquisition {
         {
             // A retried request gets the grant of the original, which may have another uuid.
             self.holder = granted.holder.clone();
-            self.stage = Stage::Granted(Arc::clone(operation.state()), operation.id());
+            self.stage = Stage::Granted(operation);
         }
         answer
     }
@@ -218,7 +218,7 @@ impl Acquisition {
 
 impl Drop for Acquisition {
     fn drop(&mut self) {
-        let (state, operation) = match std::mem::replace(&mut self.stage, Stage::Ended) {
+        let operation = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Refused(_) | Stage::Admitting(_) | Stage::Ended => return,
             Stage::Open { mut operation, .. } => {
                 let answer = operation.cancel();
@@ -232,13 +232,12 @@ impl Drop for Acquisition {
                 if !is_granted {
                     return;
                 }
-                (Arc::clone(operation.state()), operation.id())
+                operation
             }
-            Stage::Granted(state, operation) => (state, operation),
+            Stage::Granted(operation) => operation,
         };
         // The lock was granted, and its client disconnected before it could read that. Without this
         // the lock would stay held until its lease expires.
-        let abandon = Action::Abandon(self.attachment(operation));
-        state.operations.submit_internal(abandon);
+        operation.abandon(self.attachment(operation.id()));
     }
 }

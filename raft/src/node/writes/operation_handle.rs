@@ -96,7 +96,8 @@ impl OperationHandle {
     }
 
     /// Applies the concurrency limit `gate` to the command that removes this acquire from a lock's
-    /// queue. The limit is needed because thousands of waiting clients can disconnect at once.
+    /// queue or releases its undelivered grant. The limit is needed because thousands of acquires
+    /// can be cancelled at once.
     pub(crate) fn leaving_through(mut self, gate: Gate) -> Self {
         self.gate = Some(gate);
         self
@@ -162,9 +163,11 @@ impl OperationHandle {
         self.answer.try_recv().ok()
     }
 
-    fn abandon(&mut self, attachment: Attachment) {
+    /// Submits the command that removes this acquire from its queue or releases its grant, as soon
+    /// as the tenant's concurrency limit allows.
+    pub(crate) fn abandon(&self, attachment: Attachment) {
         let (operations, abandon) = (&self.state.operations, Action::Abandon(attachment));
-        let Some(gate) = self.gate.take().map(Gate::for_cancelling) else {
+        let Some(gate) = self.gate.clone().map(Gate::for_cancelling) else {
             return operations.submit_internal(abandon);
         };
         if let Some(permit) = gate.try_enter() {

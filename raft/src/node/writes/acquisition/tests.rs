@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Claim, Idempotency, KeyId};
 use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
-use evermind_lock::outcome::{HeldReason, Refusal};
+use evermind_lock::outcome::{Granted, HeldReason, Refusal};
 
 use super::*;
 use crate::node::leader::leader_hint::LeaderHint;
@@ -202,4 +202,34 @@ async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
     assert!(!state.operations.lock().has_open());
     drop(acquisition);
     assert!(state.operations.lock().has_open(), "it leaves the queue");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
+    for is_grant_seen in [false, true] {
+        let (state, _queue) = testing::state();
+        let (gate, acquire) = (gate(), resumable(false).acquire);
+        let outcome = Outcome::Granted(Granted {
+            holder: acquire.holder.clone(),
+            fencing_token: 1,
+            expires_in_ms: 1_000,
+            waited_ms: 0,
+            attempts: 1,
+        });
+        let mut acquisition = Acquisition::start(&state, acquire, resource(), gate.clone());
+        let log_index = 3;
+        let granted = Decision { log_index, outcome };
+        (state.operations.lock()).decided(id(1), &granted, &mut FollowUps::default());
+        if is_grant_seen {
+            acquisition.decision().await.unwrap();
+        }
+        let lane = gate.for_cancelling();
+        let permits: Vec<_> = std::iter::from_fn(|| lane.try_enter()).collect();
+        drop(acquisition);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(!state.operations.lock().has_open(), "the lane is full");
+        drop(permits);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(state.operations.lock().has_open(), "it releases the grant");
+    }
 }
