@@ -63,11 +63,15 @@ describe('calls', () => {
       const { key } = operation.body;
       return key === 'good' ? success(operation) : key === 'bad' ? failure(400, 'invalid_request') : limited;
     });
+    // Only the 429 of a single request is obeyed.
+    await turn();
+    seen[1]?.respond(Response.json(limited.body, { status: 429, headers: { 'Retry-After': '2' } }));
     await vi.advanceTimersByTimeAsync(1_990);
-    expect(seen).toHaveLength(1);
+    expect(seen).toHaveLength(2);
     await vi.advanceTimersByTimeAsync(100);
-    expect(seen[1]?.operations).toMatchObject([{ client: seen[0]?.operations[2]?.client, operation: '3/3' }]);
-    seen[1]?.answer();
+    expect(seen[1]?.operations).toEqual(seen[0]?.operations.slice(2));
+    expect(seen[2]?.operations).toMatchObject([{ client: seen[0]?.operations[2]?.client, operation: '3/3' }]);
+    seen[2]?.answer();
     expect(await calls).toMatchObject([GRANTED, { reason: { code: 'invalid_request' } }, GRANTED]);
   });
 
@@ -76,6 +80,7 @@ describe('calls', () => {
     const calls = Promise.all(['a', 'b'].map((key) => evermind.acquire({ key })));
     await vi.advanceTimersByTimeAsync(1_500);
     expect(new Set(seen.map(({ host }) => host)).size).toBe(2);
+    expect(seen.map(({ isBatch }) => isBatch)).toEqual([true, false, false]);
     seen[0]?.answer();
     expect((await calls).map(({ remaining }) => remaining())).toEqual([8_400, 8_400]);
     expect(seen.slice(1).every(({ signal }) => signal.aborted)).toBe(true);
@@ -83,20 +88,21 @@ describe('calls', () => {
 
   test.for([[[]], [[null, null]], [{}]])('use no result of the malformed response %j', async ([body]) => {
     const { evermind } = batching((exchange) => {
-      exchange.respond(Response.json(body));
+      if (exchange.isBatch) exchange.respond(Response.json(body));
+      else exchange.answer(() => failure(404, 'lock_not_found'));
     });
     const calls = Promise.allSettled(['a', 'b'].map((key) => evermind.release({ key, uuid: 'u' })));
-    expect(await calls).toMatchObject(Array(2).fill({ reason: { code: 'not_understood' } }));
+    expect(await after(100, calls)).toMatchObject(Array(2).fill({ reason: { code: 'lock_not_found' } }));
   });
 
-  test('use single requests for a minute after a 404', async () => {
+  test('use single requests for 10 s after a failed batch', async () => {
     const { evermind, seen } = batching((exchange) => {
       if (exchange.isBatch) exchange.respond(new Response('', { status: 404 }));
       else exchange.answer();
     });
     for (const [ms, batches] of [
       [0, 1],
-      [59_000, 1],
+      [9_000, 1],
       [2_000, 2],
     ] as const) {
       await vi.advanceTimersByTimeAsync(ms);

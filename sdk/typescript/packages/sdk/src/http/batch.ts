@@ -1,4 +1,5 @@
 import { monotonic } from '../clock.js';
+import { later } from '../timers.js';
 import {
   type Done,
   type HttpRequest,
@@ -14,8 +15,10 @@ const OPERATIONS_MAX = 256;
 const BYTES_MAX = 65_536;
 /** An upper bound of the bytes that an operation needs besides its body and its operation header. */
 const FRAMING = 100;
-/** The time in ms for which an endpoint that has refused a batch gets only single requests. */
-const SINGLES_FOR = 60_000;
+/** The time in ms for which an endpoint gets only single requests after a batch has failed. */
+const SINGLES_FOR = 10_000;
+/** A batch without a response after this many ms has failed. A batch never waits for a lock. */
+const STALLED_AFTER = 2_000;
 
 /** The operations that a batch can contain, by the path of their single request. */
 const OPERATIONS: Record<string, string | undefined> = {
@@ -49,14 +52,15 @@ interface Result {
  * - No request waits for a timer or for another response, so a stalled batch delays no later call.
  * - A batch has one kind of operation, because it is answered with its slowest operation.
  * - A lone request is sent unchanged.
+ * - No call fails because it was batched: without a usable result, it is repeated as a single request.
  */
 export class Batcher {
   readonly #sender: Sender;
   readonly #headers: Record<string, string>;
   /** The requests of this turn, by URL. */
   readonly #lanes = new Map<string, Entry[]>();
-  /** The monotonic time in ms at which each endpoint last refused a batch. */
-  readonly #refused = new Map<string, number>();
+  /** The monotonic time in ms until which each endpoint gets only single requests. */
+  readonly #pausedUntil = new Map<string, number>();
 
   /** `headers` are the headers of a batch. */
   constructor(sender: Sender, headers: Record<string, string>) {
@@ -67,8 +71,7 @@ export class Batcher {
   readonly send: Send = (request, done) => {
     const { base, path } = request;
     const entry: Entry = { request, done };
-    const refused = this.#refused.get(base) ?? -Infinity;
-    if (request.alone || !OPERATIONS[path] || monotonic() - refused < SINGLES_FOR) {
+    if (request.alone || !OPERATIONS[path] || monotonic() < (this.#pausedUntil.get(base) ?? 0)) {
       this.#sendSingle(entry);
     } else {
       if (this.#lanes.size === 0) this.#sender.defer(this.#flush);
@@ -109,37 +112,45 @@ export class Batcher {
   }
 
   #sendBatch(entries: Entry[]): void {
-    const [first] = entries;
-    if (!first) return;
-    if (entries.length === 1) {
-      this.#sendSingle(first);
+    // A batch has at least two operations.
+    const base = entries[1]?.request.base;
+    if (!base) {
+      for (const entry of entries) this.#sendSingle(entry);
       return;
     }
-    const { base } = first.request;
     const body = `[${entries.map(encode).join()}]`;
     let open = entries.length;
     const batch = { base, path: '/v1/batch', method: 'POST', headers: this.#headers, body };
-    const cancel = this.#sender.send(batch, (response, cause) => {
-      if (open <= 0) return;
+    const finish: Done = (response, cause = 'a batch failed') => {
       open = 0;
+      stopTimer();
       const status = response?.status ?? 0;
-      // An older node has no batches (404), and a proxy may refuse their path or their size.
-      const isRefused = [403, 404, 405, 413].includes(status);
-      if (isRefused) this.#refused.set(base, monotonic());
       const results = response && status === 200 ? split(response, entries.length) : undefined;
-      entries.forEach((entry, at) => {
-        const result = results?.[at] ?? response;
+      if (!results) this.#pausedUntil.set(base, monotonic() + SINGLES_FOR);
+      for (const entry of entries) {
+        const result = results?.shift();
         if (entry.isCancelled) {
           if (result?.status === 200) entry.request.onLate?.();
-        } else if (isRefused) this.#sendSingle(entry);
-        else entry.done(result, cause);
-      });
+        } else if (result?.status === 429 || (status >= 400 && status < 500)) {
+          // Nothing was applied, and the refusal may concern only batches.
+          this.#sendSingle(entry);
+        } else entry.done(result, cause);
+      }
+    };
+    const cancel = this.#sender.send(batch, (response, cause) => {
+      if (open > 0) finish(response, cause);
+    });
+    // Also runs if hedged requests have already replaced the batch.
+    const stopTimer = later(STALLED_AFTER, () => {
+      finish(undefined);
+      cancel();
     });
     // A cancelled operation stays in the batch. The last cancellation closes the connection.
-    const leave = () => {
-      if (--open === 0) cancel();
-    };
-    for (const entry of entries) entry.cancel = leave;
+    for (const entry of entries) {
+      entry.cancel = () => {
+        if (--open === 0) cancel();
+      };
+    }
   }
 }
 
@@ -157,16 +168,14 @@ function encode({ request: { path, body, headers } }: Entry): string {
   return `{"op":"${OPERATIONS[path]}","body":${body}${number}}`;
 }
 
-/** Splits the response to a batch. Unless it has `count` results, each operation gets an empty body. */
-function split(response: HttpResponse, count: number): HttpResponse[] {
+/** Splits the response to a batch. Returns undefined unless it has `count` results. */
+function split(response: HttpResponse, count: number): HttpResponse[] | undefined {
   const results = parse(response.text) as unknown as (Result | null)[] | undefined;
   const isValid =
     Array.isArray(results) &&
     results.length === count &&
     results.every((result) => typeof result?.status === 'number');
-  return isValid
-    ? (results as Result[]).map(responseOf)
-    : Array<HttpResponse>(count).fill({ ...response, text: '' });
+  return isValid ? (results as Result[]).map(responseOf) : undefined;
 }
 
 function responseOf({ status, body, retryAfter }: Result): HttpResponse {

@@ -173,6 +173,8 @@ export async function failover(
       const oldest = older?.attempt;
       if (oldest) later(HANDOVER, oldest.stop.bind(oldest));
       older = newer;
+      // The unanswered request may be a stalled batch.
+      alone = true;
       continue;
     }
     endpoints.leave(newer.endpoint);
