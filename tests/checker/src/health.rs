@@ -107,7 +107,10 @@ pub fn check_health(history: &History, health: &Health, verdict: &mut Verdict) {
 fn unanswered(record: &Record, health: &Health) -> Option<String> {
     let details = &record.details;
     let is_failure = match &record.reply {
-        Reply::Unknown => !matches!(details.no_reply, None | Some(NoReply::Disconnected)),
+        Reply::Unknown => matches!(
+            details.no_reply,
+            Some(NoReply::ConnectionClosed | NoReply::OutcomeUnknown)
+        ),
         Reply::Refused { status, .. } => *status >= 500,
         _ => false,
     };
@@ -169,7 +172,7 @@ pub fn is_answered(reply: &Reply) -> bool {
     }
 }
 
-/// Describes how a reply violates the contract, if it does. No workload sends malformed requests.
+/// Describes how a reply violates the contract, if it does. No malformed request is recorded.
 fn outside_contract(record: &Record) -> Option<String> {
     if let Some(why) = &record.details.malformed {
         return Some(why.clone());

@@ -228,6 +228,10 @@ pub enum NoReply {
     ConnectionClosed,
     /// The server replied 504 (outcome unknown).
     OutcomeUnknown,
+    /// The client disconnected, and saw that the server had written no byte of the reply.
+    Unwritten,
+    /// A batch replied `queued`. The client learns the outcome only by repeating the acquire.
+    Queued,
 }
 
 /// Optional details of a request.
@@ -237,6 +241,9 @@ pub struct Details {
     pub no_reply: Option<NoReply>,
     /// Time at which the connection was opened.
     pub connected: Moment,
+    /// True if the operation was sent in a batch.
+    #[serde(default)]
+    pub is_batched: bool,
     /// True if the client let the server generate the uuid.
     #[serde(default)]
     pub server_uuid: bool,
@@ -289,7 +296,7 @@ impl HolderView {
     }
 }
 
-/// One HTTP request and its reply.
+/// One HTTP request, or one operation of a batch, and its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The number of the client that sent the request.
@@ -336,7 +343,7 @@ impl Record {
         }
     }
 
-    /// The request's maximum waiting window, in ms.
+    /// The request's maximum waiting window, in ms. A batch never waits for a lock.
     pub fn window_ms(&self) -> u64 {
         match self.op {
             Op::Acquire {
@@ -344,7 +351,9 @@ impl Record {
                 retry_delay_ms,
                 retry_jitter_ms,
                 ..
-            } => u64::from(retry_attempts) * (retry_delay_ms + retry_jitter_ms),
+            } if !self.details.is_batched => {
+                u64::from(retry_attempts) * (retry_delay_ms + retry_jitter_ms)
+            }
             _ => 0,
         }
     }

@@ -11,6 +11,7 @@ mod live_tables;
 mod logged;
 mod messages;
 mod queue_order;
+mod queued;
 mod reads;
 mod real_time;
 mod replay;
@@ -71,6 +72,7 @@ pub fn check_log(
     real_time::check_order(history, &replay, &mut verdict);
     real_time::check_clock(history, &replay, clocks, &mut verdict);
     queue_order::check(history, &replay, &mut verdict);
+    queued::check(history, &replay, &mut verdict);
     reads::check(history, committed, &replay, &mut verdict);
     replicas::check(committed, &replay, end, &mut verdict);
     live_tables::check(committed, &end.live, &mut verdict);

@@ -8,6 +8,7 @@ use evermind_lock::command::OpId;
 
 use super::broken;
 use super::logged::Logged;
+use super::queued::KEPT_MS;
 use super::real_time::{first_return, last_request};
 use super::replay::Replay;
 use crate::check::Check;
@@ -17,6 +18,10 @@ use crate::rules::describe;
 use crate::verdict::Verdict;
 
 const NS_PER_MS: i128 = 1_000_000;
+
+/// The time for which a node still answers a new request after its client's FIN, in ms. Clients
+/// disconnect before the first decision only from batches.
+const HALF_CLOSE_GRACE_MS: u64 = 100;
 
 /// Bounds on the history's clock minus cluster time, in ns, and the log entries of one period.
 #[derive(Debug, Clone, Copy)]
@@ -118,9 +123,15 @@ struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    /// Returns `true` if no fault has affected the request's connection.
+    /// Returns `true` if no fault has affected the request's connection, or its batch.
     fn is_unharmed(&self, record: &Record) -> bool {
-        record.invoked >= self.period.clear && record.details.connected >= self.period.clear
+        // The response to a batch also waits for its other operations, which a fault may have delayed.
+        let since = if record.details.is_batched {
+            self.period.from
+        } else {
+            self.period.clear
+        };
+        record.invoked >= since && record.details.connected >= self.period.clear
     }
 
     /// T2 and T3: waiting clients are notified in time.
@@ -163,11 +174,30 @@ impl Checks<'_> {
         }
     }
 
-    /// T5: a client that has disconnected neither waits nor holds the lock.
+    /// The time in which the wait or grant of a departed client must end, in ms. A batch may have
+    /// replied `queued`, and the node then keeps the position for a repeat.
+    fn leaves_ms(&self, record: &Record) -> u64 {
+        self.health.leaves_ms + KEPT_MS * u64::from(record.details.is_batched)
+    }
+
+    /// Returns `true` if the client disconnected, or never repeated an acquire that was queued.
+    fn has_departed(&self, record: &Record) -> bool {
+        match record.details.no_reply {
+            Some(NoReply::Disconnected | NoReply::Unwritten) => true,
+            Some(NoReply::Queued) => {
+                let operations = self.replay.operations_of(record).iter();
+                let own = operations.filter(|id| self.replay.operations[id].is_of(record));
+                own.count() == 1
+            }
+            _ => false,
+        }
+    }
+
+    /// T5: a client that has departed neither waits nor holds the lock.
     fn disconnected(&self, verdict: &mut Verdict) {
         for record in &self.history.records {
-            let by = later(record.returned, self.health.leaves_ms);
-            if record.details.no_reply != Some(NoReply::Disconnected)
+            let by = later(record.returned, self.leaves_ms(record));
+            if !self.has_departed(record)
                 || record.returned < self.period.from
                 || by > self.period.until
                 || record.details.connected < self.period.quiet
@@ -190,8 +220,8 @@ impl Checks<'_> {
             }
             if let Some(why) = self.remains(&self.replay.operations[operation], record) {
                 let what = format!(
-                    "{why} {} ms after its client disconnected: {}",
-                    self.health.leaves_ms,
+                    "{why} {} ms after its client departed: {}",
+                    self.leaves_ms(record),
                     describe::record(record)
                 );
                 broken(verdict, Check::DisconnectLatency, what);
@@ -201,7 +231,7 @@ impl Checks<'_> {
 
     /// Describes the wait or grant that a disconnected acquire still has after its time limit.
     fn remains(&self, logged: &Logged, record: &Record) -> Option<&'static str> {
-        let by = later(record.returned, self.health.leaves_ms);
+        let by = later(record.returned, self.leaves_ms(record));
         let by_ms = self.offset.latest_ms(by);
         if !logged.is_acquire() || logged.given_up_ms.is_some_and(|ms| ms <= by_ms) {
             return None;
@@ -209,9 +239,12 @@ impl Checks<'_> {
         match logged.ended_ms {
             Some(ended_ms) if logged.took_effect => {
                 // Its reply may have been sent before the disconnect arrived.
-                let arrived = later(record.returned, self.health.transit_ms);
+                let grace_ms = HALF_CLOSE_GRACE_MS * u64::from(record.details.is_batched);
+                let arrived = later(record.returned, self.health.transit_ms + grace_ms);
                 let arrived_ms = self.offset.latest_ms(arrived);
-                (ended_ms > arrived_ms && ended_ms <= by_ms).then_some("the lock is held")
+                let may_be_sent = record.details.no_reply == Some(NoReply::Disconnected)
+                    && ended_ms <= arrived_ms;
+                (!may_be_sent && ended_ms <= by_ms).then_some("the lock is held")
             }
             Some(ended_ms) if ended_ms <= by_ms => None,
             _ => Some("the acquire waits"),

@@ -76,6 +76,8 @@ pub(super) struct Logged {
     pub(super) claimed_by: Option<usize>,
     /// True if this operation, and not an earlier one, granted, extended or released the lock.
     pub(super) took_effect: bool,
+    /// True if its first outcome was to wait.
+    pub(super) was_queued: bool,
     /// True if it was ever detached from its waiter, or its client disconnected.
     pub(super) left: bool,
     /// True if it was ignored because its node had marked it as answered.
@@ -140,6 +142,7 @@ impl Logged {
             idempotency: idempotency.as_ref().map(name),
             claimed_by: None,
             took_effect: false,
+            was_queued: false,
             left: false,
             is_stale: false,
             ended_ms: None,

@@ -57,24 +57,45 @@ fn waited<'a>(logged: &Logged, record: &'a Record, replay: &Replay<'_>) -> Optio
     let LoggedOp::Acquire { fifo: true, .. } = logged.op else {
         return None;
     };
-    // A uuid with several requests may have left the queue in between. The reference model covers
-    // it.
-    let others = replay.operations_of(record).iter();
-    let acquires = others
-        .filter_map(|operation| replay.operations.get(operation))
-        .filter(|logged| logged.is_acquire());
-    if logged.left || acquires.count() != 1 {
+    if logged.left {
         return None;
     }
+    let others = replay.operations_of(record).iter();
+    let acquires: Vec<&Logged> = others
+        .filter_map(|operation| replay.operations.get(operation))
+        .filter(|logged| logged.is_acquire())
+        .collect();
+    let from = match acquires[..] {
+        [only] => only.index,
+        [first, _] if first.is_of(record) && is_joined_by(first, logged, replay) => first.index,
+        // The uuid may have left the queue between its requests. The reference model covers it.
+        _ => return None,
+    };
     let granted = match &record.reply {
         Reply::Granted { .. } => true,
         Reply::Refused { code, .. } if code == "lock_held" => false,
         _ => return None,
     };
     Some(Waited {
-        from: logged.index,
+        from,
         until: record.log_index?,
         granted,
         record,
     })
+}
+
+/// Returns `true` if `repeat` joined the wait of `first` before that had left the queue, as the
+/// repeat of an acquire that a batch has queued does.
+fn is_joined_by(first: &Logged, repeat: &Logged, replay: &Replay<'_>) -> bool {
+    let Some(position) = replay.position(repeat.index) else {
+        return false;
+    };
+    // A request without an end was lost with its node, at an unknown time.
+    let end_ms = first.ended_ms.into_iter().chain(first.given_up_ms).min();
+    first.index < repeat.index
+        && first.holder == repeat.holder
+        && first.was_queued
+        && repeat.was_queued
+        && first.detached.is_empty()
+        && end_ms.is_some_and(|end_ms| end_ms > replay.now_ms[position])
 }

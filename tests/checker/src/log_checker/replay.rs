@@ -262,10 +262,12 @@ impl Replay<'_> {
 
     fn end(&mut self, operation: OpId, outcome: &Outcome, repeated: bool) {
         let now_ms = self.model.now_ms();
-        if let Some(logged) = self.operations.get_mut(&operation)
-            && *outcome != Outcome::Queued
-            && logged.ended_ms.is_none()
-        {
+        let Some(logged) = self.operations.get_mut(&operation) else {
+            return;
+        };
+        if *outcome == Outcome::Queued {
+            logged.was_queued = true;
+        } else if logged.ended_ms.is_none() {
             logged.ended_ms = Some(now_ms);
             logged.is_stale = *outcome == Outcome::Stale;
             let is_effect = matches!(

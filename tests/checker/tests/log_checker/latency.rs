@@ -8,7 +8,7 @@ use evermind_lock::table::ApplyBudget;
 const MS: u64 = 1_000_000;
 
 /// The violated rules if the cluster was healthy all the time, on a network without latency.
-fn broken(scenario: &Scenario) -> Vec<Check> {
+pub(crate) fn broken(scenario: &Scenario) -> Vec<Check> {
     broken_with_batches_of(1_000, scenario)
 }
 
@@ -34,7 +34,7 @@ fn waits() -> Scenario {
 }
 
 /// Lets time pass. Other clients get replies meanwhile, which show the cluster time.
-fn passes(scenario: &mut Scenario, ms: u64) {
+pub(crate) fn passes(scenario: &mut Scenario, ms: u64) {
     for number in 0..ms / 10 {
         scenario.wait(8);
         scenario.request("other", &format!("o-{number}"), Op::Release);

@@ -10,6 +10,7 @@ mod exactly_once;
 mod full_lease;
 mod latency;
 mod queue_order;
+mod queued;
 mod random;
 mod reads;
 mod real_time;
