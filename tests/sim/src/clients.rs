@@ -1,6 +1,7 @@
 //! The simulated clients. Each sends requests in sequence, retries as the contract specifies, and
 //! records everything.
 
+mod batches;
 pub mod directed;
 mod exchange;
 mod newcomers;
@@ -21,6 +22,7 @@ use evermind_checker::history::{Moment, Recorder};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use self::batches::Batches;
 pub use self::operator::{Issued, TENANT};
 pub use self::store::Stores;
 use crate::net::{HostId, Net};
@@ -57,6 +59,8 @@ pub struct Clients {
     pub issued: Arc<Issued>,
     /// The sequence numbers of the clients' operations.
     pub numbering: Arc<Numbering>,
+    /// The batches that the clients share.
+    pub batches: Arc<Batches>,
     /// The node id on each machine.
     pub nodes: Arc<NodeIds>,
     /// The clients' random number stream.
@@ -102,6 +106,8 @@ impl Clients {
             let rng = self.rng.named("operator");
             tokio::spawn(async move { operator::work(&clients, 0, rng).await });
         }
+        let clients = self.clone();
+        tokio::spawn(async move { batches::malformed::learn_responses(&clients).await });
         let rng = self.rng.named("options");
         // These clients share an identity, so that they compete for the same locks.
         let tenant = tenants > 0 && rng.chance(400);

@@ -89,12 +89,14 @@ impl Report {
     /// The report of a finished run, without any counts of faults.
     fn new(seed: u64, world: &World, mut outcome: Outcome) -> Self {
         let (lines, digest) = world.trace.digest();
+        let mut reached = std::mem::take(&mut outcome.verdict.reached);
+        reached.extend(world.clients.batches.reached());
         let terms = world.places.keys().filter_map(|id| world.node(*id));
         Self {
             seed,
             lines,
             digest: format!("{digest:032x}"),
-            reached: std::mem::take(&mut outcome.verdict.reached),
+            reached,
             injected: BTreeMap::new(),
             stopped: 0,
             unsynced_at_cuts: world.unsynced_at_cuts,

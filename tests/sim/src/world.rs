@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use self::clock_rates::ClockRates;
 use self::layout::{Layout, REPLACE_DEAD_AFTER};
 use self::place::Place;
-use crate::clients::{Clients, Stores};
+use crate::clients::{Batches, Clients, Stores};
 use crate::clock::HostClock;
 use crate::disk::{Archive, HostDisk};
 use crate::host::Host;
@@ -119,6 +119,7 @@ impl World {
             stores: Arc::new(Stores::default()),
             issued: Arc::default(),
             numbering: Arc::default(),
+            batches: Arc::new(Batches::new(rng.named("batches"))),
             nodes: Arc::default(),
             rng: rng.named("clients"),
             trace: trace.clone(),

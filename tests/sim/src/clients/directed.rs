@@ -99,14 +99,42 @@ impl Caller {
         tokio::spawn(async move { caller.post("/lock/acquire", body).await })
     }
 
-    /// Sends a request to a random node. A `body` of null is omitted.
-    async fn call(&self, method: Method, path: &str, body: Value) -> Response {
-        let node = self.clients.any_node(&self.rng);
+    /// Sends acquires to a random node in one batch, without waiting for the response. Each that is
+    /// queued is repeated as a single request.
+    fn spawn_batch(&self, bodies: Vec<Value>) -> JoinHandle<Response> {
+        let caller = self.clone();
+        tokio::spawn(async move {
+            for body in &bodies {
+                caller.leave_unrecorded(body);
+            }
+            let operations = bodies
+                .iter()
+                .map(|body| json!({"op": "acquire", "body": body}));
+            let (status, results) = caller.post("/v1/batch", operations.collect()).await;
+            let repeats: Vec<_> = (bodies.into_iter().enumerate())
+                .filter(|(at, _)| results[at]["status"] == 202)
+                .map(|(_, body)| caller.spawn_acquire(body))
+                .collect();
+            for repeat in repeats {
+                let _ = repeat.await;
+            }
+            (status, results)
+        })
+    }
+
+    /// Tells the checker that the requests for the locks in `body` are not in the history.
+    fn leave_unrecorded(&self, body: &Value) {
         let keys = body["keys"].as_array().into_iter().flatten();
         let keys = keys.chain([&body["key"]]).filter_map(Value::as_str);
         let locks = keys.map(|key| format!("{}:{key}", self.identity));
         let recorder = &self.clients.recorder;
         recorder.with(|history| history.unrecorded.extend(locks));
+    }
+
+    /// Sends a request to a random node. A `body` of null is omitted.
+    async fn call(&self, method: Method, path: &str, body: Value) -> Response {
+        let node = self.clients.any_node(&self.rng);
+        self.leave_unrecorded(&body);
         let (status, bytes) = self.send(node, method.clone(), path, &body).await;
         let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
         trace!(

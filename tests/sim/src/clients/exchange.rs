@@ -15,10 +15,15 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Clients;
+use super::operator::ApiKey;
 use super::question::Question;
 use crate::net::{CLIENTS, HostId};
 use crate::node::HTTP_PORT;
 use crate::trace;
+
+/// A connection that was idle for this long is replaced, in ns. A node closes it after 5 s if it has
+/// refused the last API key.
+const IDLE_NS_MAX: u64 = 4_000_000_000;
 
 pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
     Request::builder()
@@ -29,10 +34,29 @@ pub(super) fn get(path: &str, secret: &str) -> Request<Full<Bytes>> {
         .expect("a valid request")
 }
 
-struct Parts {
-    status: u16,
-    retry_after_s: Option<u64>,
-    log_index: Option<u64>,
+pub(super) fn json_request(
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+    secret: &str,
+) -> Request<Full<Bytes>> {
+    let bytes = body.map_or_else(Bytes::new, |body| body.to_string().into());
+    Request::builder()
+        .method(method)
+        .uri(path)
+        .header(header::HOST, "evermind")
+        .header(header::AUTHORIZATION, format!("Bearer {secret}"))
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(Full::new(bytes))
+        .expect("a valid request")
+}
+
+/// The status of a response, and the headers that are checked.
+#[derive(Clone, Copy)]
+pub(super) struct Parts {
+    pub(super) status: u16,
+    pub(super) retry_after_s: Option<u64>,
+    pub(super) log_index: Option<u64>,
 }
 
 impl Parts {
@@ -49,17 +73,52 @@ impl Parts {
     }
 }
 
-struct Answer {
-    reply: Reply,
-    log_index: Option<u64>,
-    no_reply: Option<NoReply>,
-    malformed: Option<String>,
-    holder: Option<HolderView>,
+/// The circumstances in which an operation was sent.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) node: HostId,
+    pub(super) invoked: Moment,
+    /// Time at which the connection was opened.
+    pub(super) connected: Moment,
+    pub(super) is_batched: bool,
+}
+
+pub(super) struct Answer {
+    pub(super) reply: Reply,
+    pub(super) log_index: Option<u64>,
+    pub(super) no_reply: Option<NoReply>,
+    pub(super) malformed: Option<String>,
+    pub(super) holder: Option<HolderView>,
+}
+
+impl Answer {
+    pub(super) fn none(why: NoReply) -> Self {
+        Self {
+            reply: Reply::Unknown,
+            log_index: None,
+            no_reply: Some(why),
+            malformed: None,
+            holder: None,
+        }
+    }
+
+    pub(super) fn read(question: &mut Question, parts: Parts, body: &Value) -> Self {
+        let (reply, malformed) = question.read(parts.status, parts.retry_after_s, body);
+        Self {
+            no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
+            holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(body)),
+            reply,
+            log_index: parts.log_index,
+            malformed,
+        }
+    }
 }
 
 struct Open {
     node: HostId,
     since: Moment,
+    /// Time at which the last response began.
+    used: Moment,
     sender: SendRequest<Full<Bytes>>,
     task: JoinHandle<()>,
 }
@@ -72,7 +131,7 @@ impl Drop for Open {
 
 /// A client's connection. It is opened again after it was closed.
 pub(super) struct Exchange<'a> {
-    clients: &'a Clients,
+    pub(super) clients: &'a Clients,
     number: u64,
     open: Option<Open>,
 }
@@ -95,38 +154,51 @@ impl<'a> Exchange<'a> {
     ) -> Reply {
         let invoked = self.clients.now();
         let api_key = self.clients.issued.api_key_of(question.tenant);
-        let answered = timeout(within, self.exchange(node, question, &api_key.secret)).await;
-        // A node that joins has no id yet when the request is sent.
-        let served_by = self.clients.nodes.of(node);
-        let connected = self.open.as_ref().map_or(invoked, |open| open.since);
-        let answer = match answered {
-            Ok(Some(answer)) => answer,
-            nothing => {
-                self.open = None;
-                let why = nothing.map_or(NoReply::Disconnected, |_| NoReply::ConnectionClosed);
-                Answer {
-                    reply: Reply::Unknown,
-                    log_index: None,
-                    no_reply: Some(why),
-                    malformed: None,
-                    holder: None,
-                }
-            }
+        self.note_early(question);
+        let request = question.request(&api_key.secret, &self.clients.numbering);
+        let (response, connected) = self.exchange(node, request, within).await;
+        let answer = response.map_or_else(Answer::none, |(parts, body)| {
+            Answer::read(question, parts, &body)
+        });
+        let sent = Sent {
+            node,
+            invoked,
+            connected,
+            is_batched: false,
         };
+        self.record(sent, question, api_key, answer)
+    }
+
+    /// Marks a question that is sent before the cluster has surely reached version 2.
+    pub(super) fn note_early(&self, question: &mut Question) {
+        let upgraded_by = self.clients.recorder.with(|history| history.upgraded_by);
+        question.is_early |= self.clients.now() < upgraded_by;
+    }
+
+    /// Adds an operation that has just been answered to the history, and returns its reply.
+    pub(super) fn record(
+        &self,
+        sent: Sent,
+        question: &Question,
+        api_key: ApiKey,
+        answer: Answer,
+    ) -> Reply {
         let record = Record {
             client: self.number,
-            node: served_by,
+            // A node that joins has no id yet when the request is sent.
+            node: self.clients.nodes.of(sent.node),
             key: question.lock_name(&question.key),
             uuid: question.uuid.clone(),
             idempotency: question.idempotency.clone(),
             op: question.op.clone(),
-            invoked,
+            invoked: sent.invoked,
             returned: self.clients.now(),
             reply: answer.reply.clone(),
             log_index: answer.log_index,
             details: Details {
                 no_reply: answer.no_reply,
-                connected,
+                connected: sent.connected,
+                is_batched: sent.is_batched,
                 server_uuid: question.server_uuid,
                 malformed: answer.malformed,
                 options: question.recorded_options(),
@@ -139,15 +211,18 @@ impl<'a> Exchange<'a> {
         };
         trace!(
             self.clients.trace,
-            "client {} at node {node}: {:?} {} {} {:?} {:?} -> {:?} {:?}",
+            "client {} at node {}{}: {:?} {} {} {:?} {:?} -> {:?} {:?} {:?}",
             self.number,
+            sent.node,
+            if sent.is_batched { " in a batch" } else { "" },
             record.op,
             record.key,
             record.uuid,
             record.idempotency,
             record.details.options,
             record.reply,
-            record.log_index
+            record.log_index,
+            record.details.no_reply
         );
         // Other replies may be sent before the cluster has registered the client.
         if matches!(
@@ -181,27 +256,30 @@ impl<'a> Exchange<'a> {
         });
     }
 
-    async fn exchange(
+    /// Sends a request and reads its JSON response, or disconnects after this time. Also returns the
+    /// time at which the connection was opened.
+    pub(super) async fn exchange(
         &mut self,
         node: HostId,
-        question: &mut Question,
-        api_key: &str,
-    ) -> Option<Answer> {
-        let upgraded_by = self.clients.recorder.with(|history| history.upgraded_by);
-        question.is_early |= self.clients.now() < upgraded_by;
-        let request = question.request(api_key, &self.clients.numbering);
-        let response = self.send(node, request).await?;
-        let parts = Parts::of(&response);
-        let body = response.into_body().collect().await.ok()?.to_bytes();
-        let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
-        let (reply, malformed) = question.read(parts.status, parts.retry_after_s, &body);
-        Some(Answer {
-            no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
-            holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(&body)),
-            reply,
-            log_index: parts.log_index,
-            malformed,
-        })
+        request: Request<Full<Bytes>>,
+        within: Duration,
+    ) -> (Result<(Parts, Value), NoReply>, Moment) {
+        let invoked = self.clients.now();
+        let response = timeout(within, async {
+            let response = self.send(node, request).await?;
+            let parts = Parts::of(&response);
+            let body = response.into_body().collect().await.ok()?.to_bytes();
+            Some((parts, serde_json::from_slice(&body).unwrap_or(Value::Null)))
+        });
+        let response = match response.await {
+            Ok(response) => response.ok_or(NoReply::ConnectionClosed),
+            Err(_) => Err(NoReply::Disconnected),
+        };
+        let connected = self.open.as_ref().map_or(invoked, |open| open.since);
+        if response.is_err() {
+            self.hang_up();
+        }
+        (response, connected)
     }
 
     /// Sends any other request. Returns the status and the body, or `None` on timeout.
@@ -212,35 +290,13 @@ impl<'a> Exchange<'a> {
         secret: &str,
         within: Duration,
     ) -> Option<(u16, Value)> {
-        let bytes = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, "evermind")
-            .header(header::AUTHORIZATION, format!("Bearer {secret}"))
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(bytes))
-            .expect("a valid request");
-        timeout(within, self.call_with(node, request)).await.ok()?
+        let request = json_request(method, path, body, secret);
+        let (parts, body) = self.exchange(node, request, within).await.0.ok()?;
+        Some((parts.status, body))
     }
 
     pub(super) fn hang_up(&mut self) {
         self.open = None;
-    }
-
-    async fn call_with(
-        &mut self,
-        node: HostId,
-        request: Request<Full<Bytes>>,
-    ) -> Option<(u16, Value)> {
-        let response = self.send(node, request).await;
-        if response.is_none() {
-            self.open = None;
-        }
-        let response = response?;
-        let status = response.status().as_u16();
-        let body = response.into_body().collect().await.ok()?.to_bytes();
-        Some((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))
     }
 
     /// Sends a request on the open connection, or a new one. Returns once the headers arrive.
@@ -249,7 +305,9 @@ impl<'a> Exchange<'a> {
         node: HostId,
         request: Request<Full<Bytes>>,
     ) -> Option<Response<Incoming>> {
-        if self.open.as_ref().is_none_or(|open| open.node != node) {
+        let now = self.clients.now();
+        let is_usable = |open: &Open| open.node == node && now.0 - open.used.0 < IDLE_NS_MAX;
+        if !self.open.as_ref().is_some_and(is_usable) {
             self.open = None;
             let stream = self
                 .clients
@@ -265,12 +323,15 @@ impl<'a> Exchange<'a> {
             self.open = Some(Open {
                 node,
                 since: self.clients.now(),
+                used: now,
                 sender,
                 task,
             });
         }
         let open = self.open.as_mut()?;
         open.sender.ready().await.ok()?;
-        open.sender.send_request(request).await.ok()
+        let response = open.sender.send_request(request).await.ok();
+        open.used = self.clients.now();
+        response
     }
 }

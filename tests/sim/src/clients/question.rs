@@ -13,6 +13,14 @@ use serde_json::{Value, json};
 use super::operator::{TENANT, identity};
 use crate::node::ADMIN_TOKEN;
 
+/// The operations that a batch can hold: the value of `op`, and the path of the single request.
+pub(super) const BATCHED: [(&str, &str); 4] = [
+    ("acquire", "/lock/acquire"),
+    ("extend", "/lock/extend"),
+    ("release", "/lock/release"),
+    ("keepAlive", "/v1/sessions/keepalive"),
+];
+
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Question {
@@ -146,6 +154,23 @@ impl Question {
         }
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
         request.body(Full::new(body)).expect("a valid request")
+    }
+
+    /// The request as an element of a batch; `None` if a batch cannot hold it.
+    pub(super) fn batch_operation(&self, numbering: &Numbering) -> Option<Value> {
+        let (_, path, body) = self.parts();
+        let (op, _) = BATCHED.iter().find(|(_, single)| *single == path)?;
+        let mut operation = json!({"op": op, "body": body});
+        if let Some(name) = &self.idempotency {
+            match numbered(name) {
+                Some((client, sequence)) => {
+                    operation["client"] = json!(client);
+                    operation["operation"] = json!(numbering.header(client, sequence));
+                }
+                None => operation["idempotencyKey"] = json!(name),
+            }
+        }
+        Some(operation)
     }
 
     /// The name of one of the client's locks in the history.

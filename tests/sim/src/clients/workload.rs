@@ -14,6 +14,7 @@ use super::question::Question;
 use crate::net::HostId;
 use crate::rng::Rng;
 
+mod bursts;
 mod options;
 mod renewed_waits;
 mod sessions;
@@ -138,7 +139,12 @@ impl<'a> Client<'a> {
     async fn ask(&mut self, question: &mut Question, within: Duration) -> Reply {
         let mut reply = Reply::Unknown;
         for _ in 0..TRIES_MAX {
-            reply = self.exchange.ask(self.node, question, within).await;
+            let asking = self.exchange.ask_either_way(self.node, question, within);
+            let Some(received) = asking.await else {
+                reply = Reply::Unknown;
+                break;
+            };
+            reply = received;
             let is_answered = match &reply {
                 Reply::Unknown => false,
                 Reply::Refused { status, .. } => *status != 503,
@@ -150,16 +156,21 @@ impl<'a> Client<'a> {
             self.node = self.clients.any_node(&self.rng);
             sleep(Duration::from_millis(self.rng.between(1, 300))).await;
         }
+        self.finish(question, &reply);
+        reply
+    }
+
+    /// Updates the numbering after the last request of an operation.
+    fn finish(&mut self, question: &Question, reply: &Reply) {
         if let Some((client, sequence)) = question.idempotency.as_deref().and_then(numbered) {
             // The other operations are retried late, or never settled.
             if self.rng.chance(800) {
                 self.clients.numbering.settle(client, sequence);
             }
-            if matches!(&reply, Reply::Refused { code, .. } if code == "client_expired") {
+            if matches!(reply, Reply::Refused { code, .. } if code == "client_expired") {
                 self.numbered_as = None;
             }
         }
-        reply
     }
 
     fn question(&mut self, op: Op) -> Question {
@@ -284,6 +295,7 @@ impl<'a> Client<'a> {
                 "shared-".clone_into(&mut list.key);
                 self.ask(&mut list, Duration::from_secs(7)).await;
             }
+            310..390 => self.burst().await,
             _ => self.acquire_and_hold().await,
         }
     }

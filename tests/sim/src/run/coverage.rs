@@ -7,12 +7,27 @@ use evermind_checker::log_checker::coverage_names;
 
 use crate::chaos::{Chaos, Kind};
 
-/// Record layouts, client behaviours, events and ends of waits, under the checker's names.
+/// Record layouts, batches, client behaviours, events and ends of waits.
 const SITUATIONS: &[&str] = &[
     "action Acquire with options",
     "action CreateApiKey with options",
     "action Extend with options",
     "action Release with options",
+    "batch Idempotency-Key",
+    "batch acquire",
+    "batch extend",
+    "batch failed as a whole",
+    "batch keep-alive",
+    "batch malformed operation",
+    "batch numbered operation",
+    "batch of the hostile tenant",
+    "batch operation on several keys",
+    "batch queued and never repeated",
+    "batch queued, repeated and granted",
+    "batch release",
+    "batch without a response: ConnectionClosed",
+    "batch without a response: Disconnected",
+    "batch without a response: Unwritten",
     "client acquire in the hold-off",
     "client attached again after an absence",
     "client downgrade",

@@ -7,8 +7,9 @@
 use evermind_lock::limits::KEYS_PER_REQUEST_MAX;
 use http::Method;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 
-use super::{BOOTSTRAPPED_MS, Caller, sleep_ms};
+use super::{BOOTSTRAPPED_MS, Caller, Response, sleep_ms};
 use crate::clients::Clients;
 use crate::rng::Rng;
 use crate::trace;
@@ -118,7 +119,7 @@ async fn run(caller: &Caller, attack: Attack, round: usize, locks: u64) -> Optio
         Kind::LeasesExpire | Kind::ReadersExpire => {}
     }
     let due_ms = caller.now_ms() + FUSE_MS;
-    let mut pending = Vec::new();
+    let mut bodies = Vec::new();
     for number in 0..REQUESTS_MAX.min(locks / keys) {
         let has_own_keys = matches!(kind, Kind::LeasesExpire | Kind::SessionCloses);
         let mut body = request(&number.to_string(), if has_own_keys { number } else { 0 });
@@ -134,8 +135,9 @@ async fn run(caller: &Caller, attack: Attack, round: usize, locks: u64) -> Optio
         if is_shared {
             body["mode"] = json!("shared");
         }
-        pending.push(caller.spawn_acquire(body));
+        bodies.push(body);
     }
+    let pending = start(caller, bodies);
     sleep_ms(FUSE_MS - 100).await;
     let cursor = events(caller, "wait=0").await.map(|(_, cursor)| cursor);
     sleep_ms(due_ms.saturating_sub(caller.now_ms())).await;
@@ -162,6 +164,16 @@ async fn run(caller: &Caller, attack: Attack, round: usize, locks: u64) -> Optio
         response.await.ok()?;
     }
     cost
+}
+
+/// Sends the acquires of an attack: in one batch, or as single requests.
+fn start(caller: &Caller, bodies: Vec<Value>) -> Vec<JoinHandle<Response>> {
+    if caller.rng.chance(500) {
+        caller.clients.batches.count("of the hostile tenant");
+        return vec![caller.spawn_batch(bodies)];
+    }
+    let singles = bodies.into_iter().map(|body| caller.spawn_acquire(body));
+    singles.collect()
 }
 
 /// Follows the events after `cursor` until they stop. Returns their number plus the ms since
