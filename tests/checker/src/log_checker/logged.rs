@@ -59,6 +59,7 @@ impl LoggedOp {
 
 /// An operation, at its first log entry.
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Logged {
     pub(super) index: u64,
     pub(super) caller: KeyId,
