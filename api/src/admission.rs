@@ -1,6 +1,7 @@
 //! Admission control: limits on each client's connections, requests, listings and CPU time.
 
 pub(crate) mod batch_pool;
+pub(crate) mod batch_turns;
 pub(crate) mod browsers;
 pub(crate) mod pages;
 pub(crate) mod rate_limit;

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::access::{Access, AuditFile, MetricsAccess};
 use crate::admission::batch_pool::BatchPool;
+use crate::admission::batch_turns::BatchTurns;
 use crate::admission::browsers::Browsers;
 use crate::admission::pages::Pages;
 use crate::admission::rate_limit::{AddressRate, AuditedRate, LicenceRate};
@@ -39,6 +40,7 @@ pub(crate) struct AppState<B> {
     pub(crate) refusal_log: RefusalLog,
     pub(crate) shares: Arc<Shares>,
     pub(crate) batch_pool: Arc<BatchPool>,
+    pub(crate) batch_turns: BatchTurns,
     pub(crate) pages: Arc<Pages>,
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
@@ -96,6 +98,7 @@ impl<B: Backend> AppState<B> {
             refusal_log: RefusalLog::default(),
             shares: Arc::new(Shares::new(limits.connections_max)),
             batch_pool: Arc::default(),
+            batch_turns: BatchTurns::default(),
             pages: Arc::default(),
             time_shares: TimeShares::new(),
             waits_end: StopSignal::default(),

@@ -42,6 +42,8 @@ use crate::request::state::AppState;
 const OPERATIONS_PER_TURN: usize = 64;
 /// The number of response bytes that a batch encodes before it yields to other connections.
 const BYTES_PER_TURN: usize = 32 * 1024;
+/// Splitting this many bytes of a request takes about as long as starting one operation.
+const SPLIT_BYTES_PER_OPERATION: usize = 512;
 
 /// Send many operations at once
 ///
@@ -78,13 +80,18 @@ pub(crate) async fn decide<B: Backend>(
 
     // 2. Split the body. A malformed batch counts as one request towards the rate limit.
     let operations = match &bytes {
-        Ok(bytes) => request::split(bytes),
+        Ok(bytes) => {
+            let cost = bytes.len() / SPLIT_BYTES_PER_OPERATION;
+            state.batch_turns.take(&key.identity, cost).await?;
+            request::split(bytes)
+        }
         Err(problem) => Err(problem.clone()),
     };
     let mut operations = operations.or_else(|problem| {
         check_rate(&state, key, Purpose::Read)?;
         Err(problem)
     })?;
+    (state.batch_turns.take(&key.identity, operations.len())).await?;
     mutant!(BatchResultsReversed: operations.reverse());
 
     // 3. Apply the rate limit to each operation, valid or not. If it refuses them all, one error
