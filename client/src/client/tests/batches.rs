@@ -95,13 +95,14 @@ async fn some_calls_are_never_batched() {
 
 #[tokio::test]
 async fn a_batch_stays_within_the_limits() {
+    // JSON doubles the length of a quotation mark, so 64 of the long keys exceed the size limit.
     for key_bytes in [1, 500] {
         let node = obliging().await;
         let client = client(&[&node]);
         // The calls begin before the first batch is taken, even if tokio interleaves the tasks.
         let release = |_| {
             let client = client.clone();
-            Box::pin(async move { client.release(&"k".repeat(key_bytes), "u").await })
+            Box::pin(async move { client.release(&"\"".repeat(key_bytes), "u").await })
         };
         let mut calls: Vec<_> = (0..600).map(release).collect();
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
@@ -113,9 +114,9 @@ async fn a_batch_stays_within_the_limits() {
         for call in calls {
             call.await.unwrap();
         }
-        assert!((3..=8).contains(&batches(&node)), "{}", batches(&node));
+        assert!((10..=12).contains(&batches(&node)), "{}", batches(&node));
         for seen in node.seen() {
-            assert!(seen.operations().len() <= BATCH_OPERATIONS_MAX);
+            assert!(seen.operations().len() <= BATCH_OPERATIONS_MAX / 4);
             assert!(seen.header("content-length").parse::<usize>().unwrap() <= BODY_BYTES_MAX);
         }
     }

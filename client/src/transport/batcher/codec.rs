@@ -8,6 +8,10 @@ use serde_json::value::RawValue;
 
 use crate::transport::{Call, Reply};
 
+/// The maximum number of calls in one request. A burst in one large batch passes through the client
+/// and the nodes one after another; smaller batches keep them busy at the same time.
+const OPERATIONS_MAX: usize = BATCH_OPERATIONS_MAX / 4;
+
 /// A JSON array of [`BatchOperation`](evermind_protocol::BatchOperation). It is written by hand,
 /// because the bodies are JSON already, and the other fields need no escaping.
 #[derive(Default)]
@@ -38,7 +42,7 @@ impl BatchBody {
         }
         write(b"}");
         // The closing bracket needs one more byte.
-        if self.count == BATCH_OPERATIONS_MAX || self.json.len() >= BODY_BYTES_MAX {
+        if self.count == OPERATIONS_MAX || self.json.len() >= BODY_BYTES_MAX {
             self.json.truncate(before);
             return false;
         }
