@@ -13,6 +13,8 @@ const CACHE_BYTES: u64 = 2 << 20;
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
+/// The number of single changes after which a large checkpoint syncs sled's new blob files.
+const SYNC_EVERY_CHANGES: u64 = 1024;
 
 /// The checkpoint storage engine based on sled 0.34. sled does not sync the disk on a flush, and
 /// may panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
@@ -21,12 +23,37 @@ pub struct SledTables;
 
 struct SledTable {
     db: Option<sled::Db>,
-    file: PathBuf,
+    dir: PathBuf,
+    /// The number of the newest blob file that is synced. sled numbers them in ascending order.
+    synced_blob: u64,
+    changes: u64,
 }
 
 impl SledTable {
     fn db(&self) -> &sled::Db {
         self.db.as_ref().expect("the database is open until `drop`")
+    }
+
+    /// Syncs the new files in which sled keeps large pages, one file at a time. sled leaves them in
+    /// the page cache. The kernel would later write hundreds of MB at once, and the syncs of the
+    /// Raft log would wait behind them.
+    fn sync_blobs(&mut self) -> io::Result<()> {
+        let synced_before = self.synced_blob;
+        for entry in std::fs::read_dir(self.dir.join("blobs"))? {
+            let entry = entry?;
+            let number = (entry.file_name().to_str()).and_then(|name| name.parse().ok());
+            let Some(number) = number.filter(|number| *number > synced_before) else {
+                continue;
+            };
+            match File::open(entry.path()) {
+                Ok(blob) => blob.sync_data()?,
+                // sled has replaced the page meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+            self.synced_blob = self.synced_blob.max(number);
+        }
+        Ok(())
     }
 }
 
@@ -34,7 +61,7 @@ impl SledTable {
 /// would abort the process before the node could report the disk error.
 impl Drop for SledTable {
     fn drop(&mut self) {
-        let synced = File::open(&self.file).and_then(|file| file.sync_all());
+        let synced = File::open(self.dir.join("db")).and_then(|file| file.sync_all());
         if let Err(error) = synced {
             tracing::warn!(%error, "the checkpoint of the lock table was not closed cleanly; it is rebuilt if necessary");
             std::mem::forget(self.db.take());
@@ -59,7 +86,9 @@ impl TableEngine for SledTables {
             .open()?;
         Ok(Box::new(SledTable {
             db: Some(db),
-            file: dir.join("db"),
+            dir: dir.to_owned(),
+            synced_blob: 0,
+            changes: 0,
         }))
     }
 
@@ -142,6 +171,10 @@ impl TableStore for SledTable {
             Some(value) => self.db().insert(key, value)?,
             None => self.db().remove(key)?,
         };
+        self.changes += 1;
+        if self.changes.is_multiple_of(SYNC_EVERY_CHANGES) {
+            self.sync_blobs().map_err(TableError::new)?;
+        }
         Ok(())
     }
 
@@ -151,6 +184,28 @@ impl TableStore for SledTable {
 
     fn flush(&mut self) -> Result<(), TableError> {
         self.db().flush()?;
-        Ok(())
+        self.sync_blobs().map_err(TableError::new)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    /// Also fails if another version of sled names its files differently.
+    #[test]
+    fn a_flush_syncs_the_file_of_a_large_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut table = SledTable {
+            db: Some(sled::open(dir.path()).unwrap()),
+            dir: dir.path().to_owned(),
+            synced_blob: 0,
+            changes: 0,
+        };
+        table.set(vec![1], Some(vec![7; 1 << 20])).unwrap();
+        table.flush().unwrap();
+        let blob = dir.path().join(format!("blobs/{}", table.synced_blob));
+        assert!(std::fs::metadata(blob).unwrap().len() >= 1 << 20);
     }
 }
