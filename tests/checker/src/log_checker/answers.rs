@@ -187,34 +187,35 @@ fn claim_own(number: usize, record: &Record, replay: &mut Replay<'_>) {
 /// A node that installs a snapshot while an acquire waits replies from the current state, with the
 /// log index of the snapshot's last entry.
 fn is_present(number: usize, record: &Record, replay: &mut Replay<'_>) -> bool {
-    let fits = |logged: &Logged| {
-        if logged.claimed_by.is_some() || !logged.is_of(record) {
-            return false;
-        }
-        match &record.reply {
-            Reply::Granted {
-                token,
-                expires_in_ms,
-                waited_ms: 0,
-                attempts,
-            } => {
-                let held = logged.resource.as_ref();
-                let held = held.and_then(|lock| replay.model.grant_of(lock, &logged.holder));
-                held.is_some_and(|held| {
-                    held.token == *token
-                        && held.attempts == *attempts
-                        && *expires_in_ms <= held.expires_ms - replay.model.now_ms()
-                })
-            }
-            _ => false,
-        }
+    let Reply::Granted {
+        token,
+        expires_in_ms,
+        waited_ms: 0,
+        attempts,
+    } = record.reply
+    else {
+        return false;
     };
-    if !matches!(record.op, Op::Acquire { .. }) {
+    let identical = replay.operations_of(record).iter().filter_map(|operation| {
+        let logged = replay.operations.get(operation)?;
+        logged.is_of(record).then_some((*operation, logged))
+    });
+    // If the server generates the uuid, a retry gets the grant of the first request's uuid.
+    let is_held = identical.clone().any(|(_, logged)| {
+        let held = logged.resource.as_ref();
+        let held = held.and_then(|lock| replay.model.grant_of(lock, &logged.holder));
+        held.is_some_and(|held| {
+            held.token == token
+                && held.attempts == attempts
+                && expires_in_ms <= held.expires_ms - replay.model.now_ms()
+        })
+    });
+    if !is_held || !matches!(record.op, Op::Acquire { .. }) {
         return false;
     }
-    let operations = replay.operations_of(record).iter();
-    let fitting = operations.filter(|operation| replay.operations.get(operation).is_some_and(fits));
-    let found = fitting.max_by_key(|op| rank(replay, **op, record)).copied();
+    let unclaimed = identical.filter(|(_, logged)| logged.claimed_by.is_none());
+    let found =
+        (unclaimed.map(|(operation, _)| operation)).max_by_key(|op| rank(replay, *op, record));
     if let Some(operation) = found {
         claim(replay, operation, number);
     }
