@@ -249,7 +249,10 @@ impl<'a> Exchange<'a> {
                 record.client == granted.client && record.idempotency == granted.idempotency
             };
             for record in history.records.iter_mut().filter(same) {
-                if record.uuid.is_empty() {
+                // A request without a response is recorded with the uuid of an earlier refusal.
+                let has_no_response =
+                    (record.details.no_reply).is_some_and(|why| why != NoReply::OutcomeUnknown);
+                if record.uuid.is_empty() || has_no_response {
                     record.uuid.clone_from(&granted.uuid);
                 }
             }
