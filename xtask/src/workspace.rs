@@ -93,8 +93,7 @@ impl Workspace {
     /// Without them, cargo would build tokio and everything above it once more.
     pub(crate) fn build_binaries(&self) -> Result<PathBuf> {
         let selection = ["--workspace", "--lib", "--bins", "--tests"];
-        let example = ["--example", "terminal-table"];
-        process::run(self.cargo(&[&["build", "--locked"], &selection[..], &example[..]].concat()))?;
+        process::run(self.cargo(&[&["build", "--locked"], &selection[..]].concat()))?;
         Ok(self.target_dir()?.join("debug"))
     }
 

@@ -31,34 +31,14 @@ export function start(
   return launch(process.execPath, [BIN, ...words], env, stdin);
 }
 
-/**
- * Runs a shell line with job control on a new terminal. `$RUN` is the npm command. All output is on stdout.
- */
-export function onTerminal(line: string): Running {
-  const env = { RUN: `${process.execPath} ${BIN}`, LINE: `set -m; ${line}` };
-  const words = ['--quiet', '--return', '--command', 'exec bash -c "$LINE"', '/dev/null'];
-  return launch('script', words, env, 'open');
-}
-
-/** Runs a bash line without a terminal. `$RUN` is the npm command. */
-export function inShell(line: string, env: NodeJS.ProcessEnv = {}): Running {
-  // Without --norc it reads ~/.bashrc, because Node's pipes are sockets.
-  return launch('bash', ['--norc', '-c', line], { RUN: `${process.execPath} ${BIN}`, ...env }, 'empty');
-}
-
 /** Runs the npm command. */
-export async function evermind(words: string[], env: NodeJS.ProcessEnv = {}): Promise<Said> {
-  return withoutNotice(await start(words, env).ended);
+export function evermind(words: string[], env: NodeJS.ProcessEnv = {}): Promise<Said> {
+  return start(words, env).ended;
 }
 
 /** Runs the server's own command, for comparison. */
-export async function rust(words: string[], env: NodeJS.ProcessEnv = {}): Promise<Said> {
-  return withoutNotice(await launch(binary(), words, env, 'empty').ended);
-}
-
-/** Removes the notice of a wait. On a busy machine any request can take the two seconds after which it is written. */
-function withoutNotice(said: Said): Said {
-  return { ...said, stderr: said.stderr.replace(/^evermind: waiting for .*\n/gm, '') };
+export function rust(words: string[], env: NodeJS.ProcessEnv = {}): Promise<Said> {
+  return launch(binary(), words, env, 'empty').ended;
 }
 
 /** For a test that closed the command's stdout. */

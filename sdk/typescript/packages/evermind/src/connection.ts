@@ -1,5 +1,3 @@
-import { Evermind } from '@evermind-sh/sdk';
-
 import type { Arguments } from './arguments.js';
 import { EXIT, Failure } from './exit.js';
 
@@ -9,23 +7,6 @@ export function endpoints(args: Arguments): string[] | undefined {
   const urls = text?.split(',').filter((url) => url.trim() !== '');
   if (urls?.length === 0) throw Failure.usage('no endpoint given', 'set --url or EVERMIND_BASE_URL');
   return urls;
-}
-
-/** Creates a client from the flags and environment. Throws without an API key or a valid URL. */
-export function client(args: Arguments): Evermind {
-  const apiKey = (args.text('api-key') ?? process.env['EVERMIND_API_KEY'] ?? '').trim();
-  if (apiKey === '') {
-    throw Failure.usage(
-      'no API key given',
-      'set --api-key or EVERMIND_API_KEY; `evermind keys create` creates a key, `evermind dev` prints one',
-    );
-  }
-  const endpoint = endpoints(args);
-  try {
-    return new Evermind({ apiKey, endpoint });
-  } catch (error) {
-    throw invalidEndpoint(error);
-  }
 }
 
 /** Runs `call`, and reports an endpoint that the client rejects as a usage error. */

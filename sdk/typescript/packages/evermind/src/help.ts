@@ -1,5 +1,5 @@
 import { EXIT_CODES } from './exit.js';
-import { type CommandName, type Options, OPTIONS } from './options.js';
+import { type CommandName, type Option, OPTIONS } from './options.js';
 
 /** The parts of a command's help other than its options. */
 interface Text {
@@ -22,28 +22,6 @@ const TEXTS: Readonly<Record<CommandName, Text>> = {
 API_KEY can be -, which reads it from stdin, because other users can see a command line. Every node
 rejects the key from then on. Deleting a key twice is not an error.`,
   },
-  'lock acquire': { summary: 'Acquire a lock, waiting if it is held', usage: '[OPTIONS] KEY' },
-  'lock extend': {
-    summary: 'Extend the lease of a lock',
-    usage: '[OPTIONS] --uuid UUID --by TIME KEY',
-  },
-  'lock release': { summary: 'Release a lock', usage: '[OPTIONS] --uuid UUID KEY' },
-  'lock run': {
-    summary: 'Run a command while holding a lock',
-    usage: '[OPTIONS] KEY -- COMMAND…',
-    details: `\
-The lock is extended for as long as the command runs. The command behaves as it does under \`env\`: at a
-terminal, with signals, in scripts and pipelines. Its environment has the name of the lock in
-EVERMIND_LOCK_KEY and the fencing token in EVERMIND_FENCING_TOKEN.
-
-If the lock cannot be extended, or if this process dies, the command and every process that it started
-receive SIGTERM, and SIGKILL before the lease expires. When the command exits, processes that it left
-running are terminated in the same way and listed on stderr; then the lock is released. A daemon in its
-own session is listed but keeps running, and so is a process of another user.
-
-Node.js hides which signals were ignored at the start: only nohup is recognised. Outside Linux the
-command has no controlling terminal, and Ctrl-Z stops it with its process group.`,
-  },
 };
 
 /** The column at which the descriptions start in the help text. */
@@ -53,14 +31,11 @@ const COLUMN = 24;
 export function help(name?: CommandName): string {
   if (name === undefined) return overview();
   const { summary, usage, details } = TEXTS[name];
-  const options: Options = OPTIONS[name];
-  const hasTime = Object.values(options).some(({ value }) => value === 'TIME');
   const parts = [
     `${summary}.`,
     `Usage: evermind ${name} ${usage}`,
     details,
-    `Options:\n${Object.entries(options).map(line).join('')}`.trimEnd(),
-    hasTime && 'A TIME is a whole number and ms, s, m or h, for example 1500ms, 30s or 10m.',
+    `Options:\n${Object.entries(OPTIONS).map(line).join('')}`.trimEnd(),
     EXIT_CODES,
   ];
   return parts.filter(Boolean).join('\n\n');
@@ -69,7 +44,8 @@ export function help(name?: CommandName): string {
 function overview(): string {
   const commands = Object.entries(TEXTS).map(([name, { summary }]) => `  ${name.padEnd(14)}${summary}`);
   return `\
-Distributed locks that survive the loss of a node: the client commands of Evermind.
+Distributed locks that survive the loss of a node. The server's binary is not installed for this
+platform, so only these commands are available.
 
 Usage: evermind COMMAND
 
@@ -81,7 +57,7 @@ Options:
   -V, --version   Print the version`;
 }
 
-function line([name, { short, value, help }]: [string, Options[string]]): string {
+function line([name, { short, value, help }]: [string, Option]): string {
   if (help === undefined) return '';
   const flag = `  ${short ? `-${short}, ` : ''}--${name}${value ? ` ${value}` : ''}`;
   // A long flag gets its own line.

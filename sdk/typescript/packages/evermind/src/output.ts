@@ -27,21 +27,6 @@ export function ignoreErrors(): void {
   for (const stream of [process.stderr, process.stdout]) stream.on('error', () => undefined);
 }
 
-/** Delay before a waiting command prints a notice, in ms. */
-const NOTICE_AFTER = 2_000;
-
-/** Awaits `acquired`, and prints a notice to stderr if the lock is not granted within 2 s. */
-export async function withNotice<T>(key: string, acquired: Promise<T>): Promise<T> {
-  const timer = setTimeout(() => {
-    say(`evermind: waiting for ${key}: it is held, or there is no leader`);
-  }, NOTICE_AFTER);
-  try {
-    return await acquired;
-  } finally {
-    clearTimeout(timer);
-  }
-}
-
 /** Writes a JSON value, or the server's JSON text, as one line. */
 export function writeJson(value: unknown): Promise<void> {
   return write(`${typeof value === 'string' ? value.trimEnd() : JSON.stringify(value)}\n`);
