@@ -8,8 +8,9 @@ use evermind_lock::limits::{
     API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
     KEYS_PER_REQUEST_MAX, MEMBERS_MAX,
 };
-use evermind_lock::member::{NodeInfo, Role};
+use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::AuditText;
+use evermind_lock::names::NodeName;
 
 use crate::states::{NAMES, key_set};
 use crate::world::{Tenant, World, bytes, key, text};
@@ -163,6 +164,50 @@ pub(crate) fn add_member(w: &mut World) -> Action {
     })
 }
 
+/// Returns one of the longest names. They differ only at the end.
+fn node_name(node: u64) -> NodeName {
+    NodeName::new(&format!("{}{node:03}", "a.".repeat(125))).expect("a valid name")
+}
+
+/// The last member has no name.
+pub(crate) fn initialize_cluster(_: &mut World) -> Action {
+    let member = |node| InitialMember {
+        name: (node < LAST_NODE).then(|| node_name(node)),
+        peer: format!("{}:7610", node_name(node)),
+    };
+    Action::Initialize(Initialize {
+        global_prefix: "evermind".to_owned(),
+        members: (1..=LAST_NODE).map(|node| (node, member(node))).collect(),
+        first_token: 1,
+        hold_off_ms: 0,
+    })
+}
+
+fn named_members(w: &mut World) {
+    let initialize = initialize_cluster(w);
+    w.must(initialize);
+}
+
+pub(crate) fn withdraw_name(w: &mut World) -> Action {
+    named_members(w);
+    let (name, role) = (node_name(1), Role::Leaving);
+    Action::AdmitName { name, role }
+}
+
+pub(crate) fn join_member(w: &mut World) -> Action {
+    named_members(w);
+    let name = node_name(1);
+    let peer = format!("{name}:7610");
+    let (disk, info) = (0, NodeInfo { peer, ..info() });
+    Action::JoinMember(JoinMember { name, disk, info })
+}
+
+pub(crate) fn name_member(w: &mut World) -> Action {
+    named_members(w);
+    let (node, name) = (LAST_NODE, node_name(LAST_NODE));
+    Action::NameMember { node, name }
+}
+
 pub(crate) fn change_member(w: &mut World) -> Action {
     members(w);
     Action::ChangeMember(ChangeMember {
@@ -176,6 +221,10 @@ pub(crate) fn remove_member(w: &mut World) -> Action {
     let leave = change_member(w);
     w.must(leave);
     Action::RemoveMember(LAST_NODE)
+}
+
+pub(crate) fn end_hold_off(_: &mut World) -> Action {
+    Action::EndHoldOff
 }
 
 pub(crate) fn raise_level(w: &mut World) -> Action {

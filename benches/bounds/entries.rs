@@ -73,7 +73,12 @@ cases! {
     Action::DeleteApiKeyById { .. } => admin::delete_api_key_by_id;
     Action::BeginAudit(_) => admin::begin_audit;
     Action::EndAudit { .. } => admin::end_audit;
+    Action::EndHoldOff => admin::end_hold_off;
     Action::Bootstrap { .. } => admin::bootstrap_cluster;
+    Action::Initialize(_) => admin::initialize_cluster;
+    Action::AdmitName { .. } => admin::withdraw_name;
+    Action::JoinMember(_) => admin::join_member;
+    Action::NameMember { .. } => admin::name_member;
     Action::RecordMember(_) => admin::record_member;
     Action::ReserveNode { .. } => admin::reserve_node;
     Action::AddMember(_) => admin::add_member;

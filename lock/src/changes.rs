@@ -12,6 +12,7 @@ use crate::state::changed::Changed;
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     pub(crate) meta: bool,
+    pub(crate) roster: bool,
     pub(crate) locks: Changed<Resource>,
     pub(crate) node_records: Changed<NodeId>,
     pub(crate) idempotency: Changed<DedupId>,
@@ -32,6 +33,7 @@ impl Changes {
     /// Returns the number of changed records.
     pub fn len(&self) -> usize {
         usize::from(self.meta)
+            + usize::from(self.roster)
             + self.locks.len()
             + self.node_records.len()
             + self.idempotency.len()
@@ -91,6 +93,7 @@ impl Changes {
             .chain(sessions)
             .chain(pinned_limits)
             .chain(digests)
+            .chain(self.roster.then_some(RecordKey::Roster))
     }
 }
 

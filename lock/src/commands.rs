@@ -2,8 +2,9 @@
 //!
 //! Handlers return refusals as `Err`, so that `?` works. The dispatcher converts them to outcomes.
 
-use crate::command::Action;
+use crate::command::{Action, Initialize};
 use crate::ids::{NodeId, OpId};
+use crate::limits::LEASE_MS_MAX;
 use crate::outcome::{MemberRefusal, Outcome, Refusal};
 use crate::transition::Transition;
 
@@ -68,6 +69,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }
         Action::AddMember(add) => return state.cluster.add(add).map(Outcome::MemberAdded),
+        Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
         Action::ReserveNode { token } => {
             return state.cluster.reserve(token).map(Outcome::NodeReserved);
         }
@@ -79,10 +81,14 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::DeleteApiKey { licence, hash } => accounts::delete_api_key(t, &licence, hash)?,
         Action::DeleteApiKeyById { licence, key } => accounts::delete_by_id(t, licence, key)?,
         Action::EndAudit { event, outcome } => state.audit_log.end(event, outcome),
+        Action::EndHoldOff => state.hold_off.end(state.now_ms),
         Action::RecordMember(report) => state.cluster.record(report)?,
         Action::ChangeMember(change) => state.cluster.change(change)?,
         Action::RemoveMember(node) => remove_member(t, node)?,
         Action::RaiseLevel(level) => state.cluster.raise_level(level)?,
+        Action::AdmitName { name, role } => state.cluster.admit(name, role)?,
+        Action::NameMember { node, name } => state.cluster.name(node, name)?,
+        Action::Initialize(initial) => initialize(t, initial),
         Action::Bootstrap {
             global_prefix,
             initial_members,
@@ -94,6 +100,21 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::Expire => {}
     }
     Ok(Outcome::Done)
+}
+
+/// Sets the initial state of a new cluster. Has no effect once the cluster is bootstrapped.
+fn initialize(t: &mut Transition<'_>, initial: Initialize) {
+    let state = &mut *t.state;
+    if state.cluster.settings().global_prefix.is_some() {
+        return;
+    }
+    state.locks.skip_tokens(initial.first_token);
+    let first_token = state.locks.next_token();
+    (state.cluster).initialize(initial.global_prefix, initial.members, first_token);
+    if initial.hold_off_ms > 0 {
+        let hold_off_ms = initial.hold_off_ms.min(LEASE_MS_MAX);
+        state.hold_off = state.hold_off.clone().restored(state.now_ms, hold_off_ms);
+    }
 }
 
 /// Removes a member that is leaving the cluster, and ignores that node's later commands.

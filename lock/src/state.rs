@@ -36,6 +36,7 @@ pub(crate) mod changed;
 pub(crate) mod cluster;
 pub(crate) mod dedup;
 pub(crate) mod locks;
+pub(crate) mod roster;
 pub(crate) mod sessions;
 mod shares;
 

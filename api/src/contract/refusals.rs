@@ -287,6 +287,16 @@ fn member(refusal: MemberRefusal) -> Problem {
             conflict("this is the last voter: add another voter first".to_owned())
         }
         MemberRefusal::TokenUsed => conflict("the join token is used up".to_owned()),
+        MemberRefusal::NotAdmitted => conflict("the cluster has not admitted this name".to_owned()),
+        MemberRefusal::NameInUse(node) => {
+            conflict(format!("node {node} has this name at another address"))
+        }
+        MemberRefusal::AddressInUse(node) => {
+            conflict(format!("node {node} has this address under another name"))
+        }
+        MemberRefusal::DiskInUse(node) => conflict(format!(
+            "the data directory is a copy of that of node {node}"
+        )),
         MemberRefusal::HasWaits => {
             conflict("the node still has clients waiting for locks".to_owned())
         }

@@ -9,9 +9,9 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
-use evermind_lock::member::{NodeInfo, Role};
+use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
-    Holder, IdempotencyKey, IdentityId, Key, LicenceName, Owner, Reason, Resource,
+    Holder, IdempotencyKey, IdentityId, Key, LicenceName, NodeName, Owner, Reason, Resource,
 };
 
 /// A number, usually a small one, so that operations affect each other.
@@ -131,6 +131,44 @@ pub(super) fn info(number: u8) -> NodeInfo {
     }
 }
 
+fn node_name(number: u8) -> NodeName {
+    NodeName::new(&format!("n{}", number % 4)).expect("a name")
+}
+
+/// Returns the action on names that a step selects with a number from 128. These actions have no
+/// variants of their own, because a new variant changes the meaning of every input in the corpus.
+fn named_action(what: &What) -> Option<Action> {
+    Some(match *what {
+        What::Bootstrap(number @ 128..) => {
+            let member = |node: u8| InitialMember {
+                name: (number >> node & 1 == 0).then(|| node_name(node % (2 + number % 2))),
+                peer: info(node).peer,
+            };
+            Action::Initialize(Initialize {
+                global_prefix: "p".to_owned(),
+                members: (1..=3).map(|node| (node.into(), member(node))).collect(),
+                first_token: u64::from(number % 4) << 50,
+                hold_off_ms: [0, 0, 100, u64::MAX][usize::from(number >> 4 & 3)],
+            })
+        }
+        What::AddMember(disk, name @ 128..) => Action::JoinMember(JoinMember {
+            name: node_name(name),
+            disk: disk.into(),
+            info: info(disk),
+        }),
+        What::ChangeMember(name @ 128.., role, _) => Action::AdmitName {
+            name: node_name(name),
+            role: [Role::Voter, Role::Learner, Role::Leaving][usize::from(role % 3)],
+        },
+        What::ReserveNode(number @ 128..) => Action::NameMember {
+            node: u64::from(number % 8),
+            name: node_name(number / 8),
+        },
+        What::RaiseLevel(128..) => Action::EndHoldOff,
+        _ => return None,
+    })
+}
+
 pub(super) fn key(number: u8) -> Key {
     Key::new(&format!("k{}", number % 4)).expect("a key")
 }
@@ -186,6 +224,9 @@ pub(super) fn resource(on: u8) -> Resource {
 }
 
 pub(super) fn action(what: &What) -> Action {
+    if let Some(action) = named_action(what) {
+        return action;
+    }
     match *what {
         What::Acquire {
             caller,

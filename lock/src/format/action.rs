@@ -54,6 +54,11 @@ enum Tag {
     SetLimit,
     KeepSessions,
     CloseSession,
+    EndHoldOff,
+    Initialize,
+    AdmitName,
+    JoinMember,
+    NameMember,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,6 +88,11 @@ impl Action {
             | Self::Session(_)
             | Self::KeepSessions(_)
             | Self::CloseSession(_)
+            | Self::EndHoldOff
+            | Self::Initialize(_)
+            | Self::AdmitName { .. }
+            | Self::JoinMember(_)
+            | Self::NameMember { .. }
             | Self::SetLimit(_) => true,
             _ => false,
         };
@@ -123,6 +133,7 @@ impl Serialize for Action {
             },
             Self::Session(command) => write_session(s, command),
             Self::Expire => Tag::Expire.serialize(s),
+            Self::EndHoldOff => Tag::EndHoldOff.serialize(s),
             Self::Abandon(value) => (Tag::Abandon, value).serialize(s),
             Self::Reattach(value) => (Tag::Reattach, value).serialize(s),
             Self::RecordMember(value) => (Tag::RecordMember, value).serialize(s),
@@ -153,6 +164,10 @@ impl Serialize for Action {
             }
             Self::EndAudit { event, outcome } => (Tag::EndAudit, event, outcome).serialize(s),
             Self::ReserveNode { token } => (Tag::ReserveNode, token).serialize(s),
+            Self::Initialize(value) => (Tag::Initialize, value).serialize(s),
+            Self::AdmitName { name, role } => (Tag::AdmitName, name, role).serialize(s),
+            Self::JoinMember(value) => (Tag::JoinMember, value).serialize(s),
+            Self::NameMember { node, name } => (Tag::NameMember, node, name).serialize(s),
         }
     }
 }
@@ -254,20 +269,9 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 hash: next(f)?,
                 terms: next_if(matches!(tag, Tag::CreateLimitedKey), f)?,
             },
-            Tag::Session => Action::Session(Box::new(SessionCommand {
-                caller: next(f)?,
-                id: next(f)?,
-                step: match next(f)? {
-                    step @ (StepTag::Open | StepTag::OpenOnce) => SessionStep::Open {
-                        ttl_ms: next(f)?,
-                        description: next(f)?,
-                        idempotency: next_if(matches!(step, StepTag::OpenOnce), f)?,
-                    },
-                    StepTag::KeepAlive => SessionStep::KeepAlive,
-                    StepTag::Close => SessionStep::Close,
-                },
-            })),
+            Tag::Session => Action::Session(Box::new(read_session(f)?)),
             Tag::Expire => Action::Expire,
+            Tag::EndHoldOff => Action::EndHoldOff,
             Tag::Abandon => Action::Abandon(next(f)?),
             Tag::Reattach => Action::Reattach(next(f)?),
             Tag::RecordMember => Action::RecordMember(next(f)?),
@@ -309,8 +313,34 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 outcome: next(f)?,
             },
             Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
+            Tag::Initialize => Action::Initialize(next(f)?),
+            Tag::AdmitName => Action::AdmitName {
+                name: next(f)?,
+                role: next(f)?,
+            },
+            Tag::JoinMember => Action::JoinMember(next(f)?),
+            Tag::NameMember => Action::NameMember {
+                node: next(f)?,
+                name: next(f)?,
+            },
         })
     }
+}
+
+fn read_session<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<SessionCommand, A::Error> {
+    Ok(SessionCommand {
+        caller: next(f)?,
+        id: next(f)?,
+        step: match next(f)? {
+            step @ (StepTag::Open | StepTag::OpenOnce) => SessionStep::Open {
+                ttl_ms: next(f)?,
+                description: next(f)?,
+                idempotency: next_if(matches!(step, StepTag::OpenOnce), f)?,
+            },
+            StepTag::KeepAlive => SessionStep::KeepAlive,
+            StepTag::Close => SessionStep::Close,
+        },
+    })
 }
 
 /// Decodes the next field if `is_stored`, for fields that an older format version lacks.

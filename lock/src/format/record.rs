@@ -27,6 +27,7 @@ pub use crate::state::locks::forced_releases::ForcedRelease;
 use crate::state::locks::hold_off::HoldOff;
 pub use crate::state::locks::lock::Lock;
 pub use crate::state::locks::pinned_limits::PinnedLimit;
+pub use crate::state::roster::Roster;
 
 /// The key of a stored record. Keys are ordered, so that checkpoints are deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -63,13 +64,16 @@ pub enum RecordKey {
     PinnedLimit(Resource),
     /// The stored result of a request with an `Idempotency-Key`, keyed by that key's digest.
     IdempotencyDigest(DigestId),
+    /// The single [`Roster`] record. It is absent while it is empty.
+    Roster,
 }
 
 impl RecordKey {
-    /// Returns the lowest cluster version that can store this key: 2 with a [`KeyDigest`], else 1.
+    /// Returns the lowest cluster version that can store this key: 2 with a [`KeyDigest`] and
+    /// for the [`Roster`], else 1.
     pub fn level(&self) -> ClusterVersion {
         match self {
-            Self::IdempotencyDigest(_) => LEVEL_2,
+            Self::IdempotencyDigest(_) | Self::Roster => LEVEL_2,
             _ => LEVEL_MIN,
         }
     }
@@ -103,6 +107,7 @@ pub enum Record {
     ReservedNode(u64),
     Session(Session),
     PinnedLimit(PinnedLimit),
+    Roster(Roster),
 }
 
 impl Record {
@@ -117,7 +122,8 @@ impl Record {
             | Self::ForcedRelease(_)
             | Self::ReservedNode(_)
             | Self::Session(_)
-            | Self::PinnedLimit(_) => LEVEL_2,
+            | Self::PinnedLimit(_)
+            | Self::Roster(_) => LEVEL_2,
             _ => LEVEL_MIN,
         }
     }
@@ -142,6 +148,7 @@ enum Tag {
     FullLock,
     Session,
     PinnedLimit,
+    Roster,
 }
 
 impl Serialize for Record {
@@ -163,6 +170,7 @@ impl Serialize for Record {
             Self::ReservedNode(value) => (Tag::ReservedNode, value).serialize(s),
             Self::Session(value) => (Tag::Session, value).serialize(s),
             Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
+            Self::Roster(value) => (Tag::Roster, value).serialize(s),
         }
     }
 }
@@ -201,6 +209,7 @@ impl<'de> Visitor<'de> for RecordVisitor {
             Tag::ReservedNode => Record::ReservedNode(next(f)?),
             Tag::Session => Record::Session(next(f)?),
             Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
+            Tag::Roster => Record::Roster(next(f)?),
         })
     }
 }

@@ -14,8 +14,11 @@ pub use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::KeyTerms;
 use crate::level::ClusterVersion;
 use crate::licence::Period;
-pub use crate::member::{AddMember, ChangeMember, MemberReport};
-use crate::names::{AuditText, Holder, IdentityId, LicenceName, Reason, Resource};
+use crate::member::Role;
+pub use crate::member::{
+    AddMember, ChangeMember, InitialMember, Initialize, JoinMember, MemberReport,
+};
+use crate::names::{AuditText, Holder, IdentityId, LicenceName, NodeName, Reason, Resource};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{CloseSession, SessionCommand, SessionStep};
 
@@ -89,7 +92,8 @@ pub enum Action {
     },
     /// Removes expired leases, waiters and records, and advances the replicated cluster time.
     Expire,
-    /// Sets the initial cluster configuration. Later bootstraps are ignored.
+    /// Sets the initial configuration of a cluster at cluster version 1, with fencing tokens from
+    /// 1. Ignored once the cluster is bootstrapped. New clusters use [`Action::Initialize`].
     Bootstrap {
         /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
         global_prefix: String,
@@ -174,6 +178,30 @@ pub enum Action {
     KeepSessions(Vec<(KeyId, SessionId)>),
     /// Closes another client's session, and force-releases its locks.
     CloseSession(CloseSession),
+    /// Resumes grants that a restore has paused. Has no effect if grants are not paused.
+    EndHoldOff,
+    /// Sets the initial configuration of a new cluster, and raises it to cluster version 2. This is
+    /// the only action of that version that a table at version 1 accepts. Ignored once the cluster
+    /// is bootstrapped.
+    Initialize(Initialize),
+    /// Admits a name, so that an empty node can join under it, or withdraws the admission.
+    AdmitName {
+        /// The name of the node.
+        name: NodeName,
+        /// The role that the node gets when it joins; a member that has the name keeps its role.
+        /// [`Role::Leaving`] withdraws the admission, and removes the members of that name.
+        role: Role,
+    },
+    /// Adds an empty node with an admitted name under a new node id. It replaces a member that has
+    /// the same name and peer address.
+    JoinMember(JoinMember),
+    /// Records the name of a member that has none. A member's name never changes.
+    NameMember {
+        /// The member.
+        node: NodeId,
+        /// The member's name.
+        name: NodeName,
+    },
 }
 
 impl Action {
@@ -208,6 +236,11 @@ impl Action {
             Action::Session(_) | Action::KeepSessions(_) => "session",
             Action::SetLimit(_) => "set-limit",
             Action::CloseSession(_) => "close-session",
+            Action::EndHoldOff => "end-hold-off",
+            Action::Initialize(_) => "initialize",
+            Action::AdmitName { .. } => "admit-name",
+            Action::JoinMember(_) => "join-member",
+            Action::NameMember { .. } => "name-member",
         }
     }
 

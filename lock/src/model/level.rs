@@ -4,7 +4,8 @@
 //! Different releases run side by side during a rolling upgrade. Each supports every cluster
 //! version up to its own. An action of a higher version enters the log only after every member
 //! supports that version and the operator has raised it with
-//! [`crate::command::Action::RaiseLevel`]. Until then, nodes can be rolled back.
+//! [`crate::command::Action::RaiseLevel`]. Until then, nodes can be rolled back. A new cluster
+//! starts at version 2, with [`crate::command::Action::Initialize`].
 //!
 //! | version | since | adds |
 //! | --- | --- | --- |
@@ -17,7 +18,7 @@
 /// A cluster version: [`LEVEL_MIN`] to [`LEVEL_MAX`] in this release.
 pub type ClusterVersion = u8;
 
-/// The cluster version of a new cluster, and the lowest that this release supports.
+/// The cluster version of an empty table, and the lowest that this release supports.
 pub const LEVEL_MIN: ClusterVersion = 1;
 /// The highest cluster version that this release supports.
 pub const LEVEL_MAX: ClusterVersion = 2;

@@ -161,6 +161,8 @@ pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
 /// Maximum cluster members. Every node must be able to accept connections from this many members.
 pub const MEMBERS_MAX: usize = 64;
+/// Maximum length of a node's name, in bytes: the limit of a DNS name.
+pub const NODE_NAME_BYTES_MAX: usize = 253;
 /// Maximum increase of a node's start count or acknowledged sequence number in one command. Without
 /// this limit, one forged command could make all of the node's later commands look outdated.
 pub const NODE_STEP_MAX: u64 = 1 << 32;

@@ -1,8 +1,11 @@
 //! The nodes of the cluster, as the replicated state records them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
+use crate::names::NodeName;
 
 /// The addresses and version that a node reports. They may change at every start.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -85,4 +88,38 @@ pub struct ChangeMember {
     /// The existing member that this node replaces. A single Raft membership change adds this node
     /// and removes that member.
     pub replaces: Option<NodeId>,
+}
+
+/// The initial state of a new cluster, for [`crate::command::Action::Initialize`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Initialize {
+    /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
+    pub global_prefix: String,
+    /// The initial voters, up to [`crate::limits::MEMBERS_MAX`].
+    pub members: BTreeMap<NodeId, InitialMember>,
+    /// The first fencing token, clamped to between 1 and [`crate::limits::FENCING_TOKEN_MAX`].
+    pub first_token: u64,
+    /// The pause before the first grant, in ms: up to [`crate::limits::LEASE_MS_MAX`].
+    pub hold_off_ms: u64,
+}
+
+/// An initial member of a new cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InitialMember {
+    /// The member's name, if it is known. It is ignored if a member with a lower id has it.
+    pub name: Option<NodeName>,
+    /// The address for other nodes, `host:port`. It lets an empty node replace a member that lost
+    /// its disk before its first report.
+    pub peer: String,
+}
+
+/// A request of an empty node to join under an admitted name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinMember {
+    /// The node's name.
+    pub name: NodeName,
+    /// The random id of the data directory.
+    pub disk: u128,
+    /// The addresses and version that the node reported.
+    pub info: NodeInfo,
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::str::FromStr;
 
 use arcstr::ArcStr;
 use serde::{Deserialize, Serialize, Serializer};
@@ -14,6 +15,7 @@ use crate::limits::{
 
 mod error;
 mod holder;
+mod node;
 
 pub use error::NameError;
 use error::visible_ascii;
@@ -142,6 +144,22 @@ name!(
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
+
+name!(
+    /// The stable name of a node: a DNS name or an IP address, in lower case, up to 253 bytes.
+    /// [`str::parse`] also accepts upper case, a final dot, and an IPv6 address in brackets.
+    NodeName,
+    NodeName,
+    node::is_node_name
+);
+
+impl FromStr for NodeName {
+    type Err = NameError;
+
+    fn from_str(host: &str) -> Result<Self, NameError> {
+        Self::new(&node::canonical(host))
+    }
+}
 
 /// The full name of a lock: its tenant identity and its key. Ordered by identity and then by key,
 /// so that each tenant's locks are contiguous.

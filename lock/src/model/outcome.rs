@@ -235,6 +235,14 @@ pub enum MemberRefusal {
         /// The highest cluster version that the member supports.
         level: u8,
     },
+    /// The cluster has not admitted the name of the joining node.
+    NotAdmitted,
+    /// This member has the same name, and another peer address.
+    NameInUse(NodeId),
+    /// This member has the same peer address, and another name.
+    AddressInUse(NodeId),
+    /// This member has the same data directory id, and another name: the directory is a copy.
+    DiskInUse(NodeId),
 }
 
 /// The reason why the API key is invalid.

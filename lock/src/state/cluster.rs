@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::changed::Changed;
+use super::roster::Roster;
 use crate::ensure::ensure;
 use crate::ids::NodeId;
 use crate::level::LEVEL_MIN;
 use crate::limits::MEMBERS_MAX;
 use crate::member::{AddMember, ChangeMember, Member, MemberReport, Role};
 use crate::outcome::{Limit, MemberRefusal, Refusal};
+
+mod names;
 
 /// The settings of the whole cluster. Part of [`crate::record::Meta`].
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -37,6 +40,8 @@ pub(crate) struct Cluster {
     /// Node ids reserved for nodes that have not joined yet, with the ids of their join tokens.
     reserved: Arc<BTreeMap<NodeId, u64>>,
     settings: Settings,
+    roster: Arc<Roster>,
+    pub(crate) is_roster_changed: bool,
     pub(crate) changed: Changed<NodeId>,
     pub(crate) changed_reserved: Changed<NodeId>,
     /// The number of membership changes since the table was created.
@@ -48,11 +53,14 @@ impl Cluster {
         members: Arc<BTreeMap<NodeId, Member>>,
         reserved: Arc<BTreeMap<NodeId, u64>>,
         settings: Settings,
+        roster: Arc<Roster>,
     ) -> Self {
         Self {
             members,
             reserved,
             settings,
+            roster,
+            is_roster_changed: false,
             changed: Changed::default(),
             changed_reserved: Changed::default(),
             changes: 0,
@@ -69,6 +77,16 @@ impl Cluster {
 
     pub(crate) fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    pub(crate) fn roster(&self) -> &Arc<Roster> {
+        &self.roster
+    }
+
+    fn roster_mut(&mut self) -> &mut Roster {
+        self.is_roster_changed = true;
+        self.changes += 1;
+        Arc::make_mut(&mut self.roster)
     }
 
     pub(crate) fn changes(&self) -> u64 {
@@ -105,6 +123,14 @@ impl Cluster {
     }
 
     fn insert(&mut self, member: Member) {
+        // A member that joins, or whose removal is cancelled, takes its name off the pending list.
+        if member.role != Role::Leaving
+            && let Some(name) = self.roster.names.get(&member.node)
+            && self.roster.pending.contains_key(name)
+        {
+            let name = name.clone();
+            self.roster_mut().pending.remove(&name);
+        }
         self.changed.insert(member.node);
         self.changes += 1;
         Arc::make_mut(&mut self.members).insert(member.node, member);
@@ -189,10 +215,7 @@ impl Cluster {
         if self.members.len() >= MEMBERS_MAX {
             return Err(Refusal::LimitReached(Limit::Members));
         }
-        // Two nodes cannot share an address. The leader removes the old node once it is
-        // unreachable.
-        let mut at_address = members().filter(|member| member.info.peer == add.info.peer);
-        let replaces = at_address.next_back().map(|member| member.node);
+        let replaces = self.predecessor(&add.info.peer);
         let reserved = self.take_reserved(add.token);
         let node = reserved.unwrap_or_else(|| self.following_id());
         self.settings.next_node = self.settings.next_node.max(node.saturating_add(1));
@@ -205,6 +228,15 @@ impl Cluster {
             token: Some(add.token),
         });
         Ok(node)
+    }
+
+    /// Returns the newest member at a peer address. Two nodes cannot share an address, so the leader
+    /// removes this member once it is unreachable and a new node has the address.
+    fn predecessor(&self, peer: &str) -> Option<NodeId> {
+        let mut members = self.members.values();
+        members
+            .rfind(|member| member.info.peer == peer)
+            .map(|member| member.node)
     }
 
     pub(crate) fn change(&mut self, change: ChangeMember) -> Result<(), Refusal> {
@@ -238,6 +270,9 @@ impl Cluster {
     pub(crate) fn remove(&mut self, node: NodeId) -> Result<(), Refusal> {
         if self.get(node)?.role != Role::Leaving {
             return Err(Refusal::Member(MemberRefusal::Unknown(node)));
+        }
+        if self.roster.names.contains_key(&node) {
+            self.roster_mut().names.remove(&node);
         }
         let members = Arc::make_mut(&mut self.members);
         members.remove(&node);
@@ -287,6 +322,6 @@ impl Cluster {
             reserved.all(|node| *node < next && !self.members.contains_key(node)),
             "a reserved node id belongs to a member, or is not below the next node id"
         );
-        Ok(())
+        self.roster.check(&self.members)
     }
 }

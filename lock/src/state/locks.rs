@@ -82,6 +82,11 @@ impl Locks {
         self.next_token
     }
 
+    /// Skips the fencing tokens below `floor`.
+    pub(crate) fn skip_tokens(&mut self, floor: u64) {
+        self.next_token = self.next_token.max(floor.min(FENCING_TOKEN_MAX));
+    }
+
     pub(crate) fn next_ticket(&self) -> u64 {
         self.next_ticket
     }

@@ -12,6 +12,7 @@ impl LockTable {
         let state = &mut self.state;
         Changes {
             meta: take(&mut self.is_meta_changed),
+            roster: take(&mut state.cluster.is_roster_changed),
             locks: take(&mut state.locks.changed),
             node_records: take(&mut state.node_records.changed),
             idempotency: take(&mut state.requests.keys.changed),

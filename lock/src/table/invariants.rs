@@ -88,6 +88,10 @@ impl LockTable {
         state.node_records.check()?;
         state.accounts.check()?;
         state.cluster.check()?;
+        ensure!(
+            state.cluster.roster().first_token <= state.locks.next_token(),
+            "the next fencing token is below the first"
+        );
         state.audit_log.check()?;
         state.descriptions.check()?;
         state.forced_releases.check()?;

@@ -1,5 +1,7 @@
 //! Read-only queries.
 
+use std::collections::BTreeSet;
+
 use super::LockTable;
 use super::listing::view;
 use crate::audit::AuditEvent;
@@ -7,8 +9,8 @@ use crate::claim::LockMode;
 use crate::description::Description;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
-use crate::member::Member;
-use crate::names::{Holder, IdentityId, Resource};
+use crate::member::{Member, Role};
+use crate::names::{Holder, IdentityId, NodeName, Resource};
 use crate::outcome::{Granted, Refusal};
 use crate::state::locks::grant::Grant;
 use crate::state::locks::waiter::Waiter;
@@ -290,6 +292,36 @@ impl LockTable {
     /// Returns the cluster members, ordered by node id.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.state.cluster.members().values()
+    }
+
+    /// Returns the name of a member; `None` if there is no such member, or it has no name.
+    pub fn member_name(&self, node: NodeId) -> Option<&NodeName> {
+        self.state.cluster.roster().names.get(&node)
+    }
+
+    /// Returns the admitted names under which no node has joined yet, in order, with their roles.
+    pub fn pending_names(&self) -> impl Iterator<Item = (&NodeName, Role)> {
+        let pending = self.state.cluster.roster().pending.iter();
+        pending.map(|(name, role)| (name, *role))
+    }
+
+    /// Returns the pending names and the names of the members that are not leaving.
+    pub fn admitted_names(&self) -> BTreeSet<NodeName> {
+        let roster = self.state.cluster.roster();
+        let all = roster.names.values().chain(roster.pending.keys());
+        all.filter(|name| self.is_admitted(name)).cloned().collect()
+    }
+
+    /// Returns `true` if the name is pending, or belongs to a member that is not leaving.
+    pub fn is_admitted(&self, name: &NodeName) -> bool {
+        let cluster = &self.state.cluster;
+        (cluster.roster().admitted_role(cluster.members(), name)).is_some()
+    }
+
+    /// Returns the first fencing token since the bootstrap or the last restore; 0 if the cluster
+    /// was bootstrapped or restored at cluster version 1. A restore always raises it.
+    pub fn first_token(&self) -> u64 {
+        self.state.cluster.roster().first_token
     }
 
     /// Returns the prefix of displayed lock names; `None` before the cluster is bootstrapped.

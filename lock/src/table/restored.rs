@@ -1,8 +1,13 @@
 //! Converts the table of a backup into the initial table of a new cluster.
 
+use std::sync::Arc;
+
 use super::Frozen;
 use crate::ids::NodeId;
-use crate::member::Member;
+use crate::level::LEVEL_2;
+use crate::limits::MEMBERS_MAX;
+use crate::member::{Member, Role};
+use crate::names::NodeName;
 use crate::record::{ClaimId, Record, RecordKey};
 use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
@@ -60,9 +65,24 @@ impl Frozen {
         self.members.len()
     }
 
+    /// Makes [`Frozen::into_restored`] admit exactly these names as voters, up to
+    /// [`MEMBERS_MAX`], instead of the names in the backup. Names need cluster version 2, so this
+    /// raises a lower version.
+    #[must_use]
+    pub fn with_admitted_names(mut self, names: impl IntoIterator<Item = NodeName>) -> Self {
+        let voters = names.into_iter().map(|name| (name, Role::Voter));
+        let roster = Arc::make_mut(&mut self.roster);
+        roster.names.clear();
+        roster.pending = voters.take(MEMBERS_MAX).collect();
+        self.meta.cluster.level = self.level().max(LEVEL_2);
+        self
+    }
+
     /// Converts a backup into the initial records of a new cluster, in unspecified order.
     ///
     /// - The node [`Frozen::restored_node`] is the only member.
+    /// - From cluster version 2, the admitted names are pending, so that empty nodes can join under
+    ///   them. The first fencing token is recorded, and is higher than the old cluster's.
     /// - Every lease and session restarts with its full duration, because its client may have
     ///   extended it after the backup.
     /// - Waiters and the old nodes' unacknowledged operations are dropped.
@@ -78,6 +98,15 @@ impl Frozen {
             node,
             ..Member::default()
         };
+        let token_floor = restoration.token_floor;
+        crate::mutant!(RestoreReusesTokens: let token_floor = 0);
+        // Clients tell the newer of two clusters by its first token.
+        let above_first = self.roster.first_token.saturating_add(1);
+        let next_token = self.meta.next_token.max(token_floor).max(above_first);
+        let roster = (self.level() >= LEVEL_2).then(|| {
+            let roster = self.roster.restored(&self.members, next_token);
+            (RecordKey::Roster, Record::Roster(roster))
+        });
         let (locks, sessions) = (self.locks.clone(), self.sessions.clone());
         let all = sessions.clone();
         let holds = move |id: &ClaimId| {
@@ -89,9 +118,7 @@ impl Frozen {
         let kept = self.into_records().filter_map(move |(key, record)| {
             let record = match record {
                 Record::Meta(mut meta) => {
-                    let token_floor = restoration.token_floor;
-                    crate::mutant!(RestoreReusesTokens: let token_floor = 0);
-                    meta.next_token = meta.next_token.max(token_floor);
+                    meta.next_token = next_token;
                     meta.hold_off = meta.hold_off.restored(now_ms, restoration.hold_off_ms);
                     meta.cluster.next_node = node.saturating_add(1);
                     meta.log_gap = LogGap::default();
@@ -103,6 +130,7 @@ impl Frozen {
                 Record::Idempotency(kept) if kept.request.is_open() => return None,
                 Record::Node(_)
                 | Record::Member(_)
+                | Record::Roster(_)
                 | Record::Client(_)
                 | Record::ForcedRelease(_)
                 | Record::ReservedNode(_) => return None,
@@ -122,5 +150,6 @@ impl Frozen {
             Some((key, record))
         });
         kept.chain([(RecordKey::Member(node), Record::Member(member))])
+            .chain(roster)
     }
 }

@@ -13,7 +13,7 @@ use crate::member::Member;
 use crate::names::{IdentityId, Resource};
 use crate::record::{
     ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
-    NodeRecord, PinnedLimit, Record, RecordKey, Session,
+    NodeRecord, PinnedLimit, Record, RecordKey, Roster, Session,
 };
 use crate::request::DedupId;
 use crate::state::State;
@@ -70,6 +70,7 @@ pub struct Frozen {
     reserved_nodes: Arc<BTreeMap<NodeId, u64>>,
     pub(super) sessions: CowMap<SessionId, Session>,
     pinned_limits: CowMap<Resource, PinnedLimit>,
+    pub(super) roster: Arc<Roster>,
 }
 
 impl Frozen {
@@ -82,6 +83,7 @@ impl Frozen {
     /// that later writes to the live table need not copy that shard.
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
+        let roster = self.record(&K::Roster).map(|record| (K::Roster, record));
         let members = Arc::unwrap_or_clone(self.members);
         let nodes = Arc::unwrap_or_clone(self.node_records);
         let forced = Arc::unwrap_or_clone(self.forced_releases);
@@ -113,12 +115,16 @@ impl Frozen {
             .chain(wrap(reserved, K::ReservedNode, R::ReservedNode))
             .chain(wrap(self.sessions.into_entries(), K::Session, R::Session))
             .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
+            .chain(roster)
     }
 
     /// Returns the record with this key, if there is one.
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
+            RecordKey::Roster => {
+                (!self.roster.is_empty()).then(|| Record::Roster(Roster::clone(&self.roster)))
+            }
             RecordKey::Lock(resource) => {
                 let lock = Lock::clone(self.locks.get(resource)?);
                 Some(Record::Lock(lock.without_copies(resource)))
@@ -175,6 +181,7 @@ impl Frozen {
             + self.reserved_nodes.len()
             + self.sessions.len()
             + self.pinned_limits.len()
+            + usize::from(!self.roster.is_empty())
     }
 
     /// Returns the cluster time at which the view was taken, in ms.
@@ -223,6 +230,7 @@ impl LockTable {
             forced_releases: Arc::clone(state.forced_releases.records()),
             members: Arc::clone(state.cluster.members()),
             reserved_nodes: Arc::clone(state.cluster.reserved()),
+            roster: Arc::clone(state.cluster.roster()),
             sessions: state.sessions.records().clone(),
             pinned_limits: state.pinned_limits.records().clone(),
         }
@@ -282,6 +290,9 @@ impl Frozen {
             (RecordKey::Meta, Record::Meta(meta)) => {
                 self.meta = meta;
                 std::mem::replace(has_meta, true)
+            }
+            (RecordKey::Roster, Record::Roster(roster)) if !roster.is_empty() => {
+                !std::mem::replace(&mut self.roster, Arc::new(roster)).is_empty()
             }
             (RecordKey::Lock(mut resource), Record::Lock(lock)) => {
                 resource.identity = identities.shared(resource.identity);
@@ -362,7 +373,7 @@ impl Frozen {
     fn into_state(self) -> State {
         let meta = self.meta;
         let next_token = meta.next_token;
-        crate::mutant!(TokenResetOnRestart: let next_token = guessed_token(&self.locks));
+        crate::mutant!(TokenResetOnRestart: let next_token = guessed_token(&self.locks).max(self.roster.first_token));
         State {
             now_ms: meta.now_ms,
             wall_ms: meta.wall_ms,
@@ -383,7 +394,7 @@ impl Frozen {
                 meta.wall_ms,
             ),
             revocations: meta.revocations,
-            cluster: Cluster::restore(self.members, self.reserved_nodes, meta.cluster),
+            cluster: Cluster::restore(self.members, self.reserved_nodes, meta.cluster, self.roster),
             hold_off: meta.hold_off,
             audit_log: AuditLog::restore(self.audit),
             descriptions: Descriptions::restore(self.descriptions),

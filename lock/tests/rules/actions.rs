@@ -8,9 +8,9 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
-use evermind_lock::member::{NodeInfo, Role};
+use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
-    AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, Owner, Reason,
+    AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, NodeName, Owner, Reason,
 };
 
 use crate::line::Line;
@@ -67,6 +67,34 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
         peer: line.word(4)?.to_owned(),
         level: u8::try_from(line.option("level", 1)?).unwrap(),
         ..NodeInfo::default()
+    })
+}
+
+fn role(word: &str) -> Result<Role, String> {
+    match word {
+        "voter" => Ok(Role::Voter),
+        "learner" => Ok(Role::Learner),
+        "leaving" => Ok(Role::Leaving),
+        other => Err(format!("no such role: {other}")),
+    }
+}
+
+fn node_name(word: &str) -> Result<NodeName, String> {
+    NodeName::new(word).map_err(|e| e.to_string())
+}
+
+/// `initialize PREFIX NAME...`: the members get ids from 1, and the address `NAME:2`. The name `-`
+/// is a member without a name.
+fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
+    let member = |word: &&str| InitialMember {
+        name: node_name(word).ok(),
+        peer: format!("{word}:2"),
+    };
+    Ok(Initialize {
+        global_prefix: line.word(1)?.to_owned(),
+        members: (1..).zip(line.words[2..].iter().map(member)).collect(),
+        first_token: line.option("first", 1)?,
+        hold_off_ms: line.option("hold-off", 0)?,
     })
 }
 
@@ -139,6 +167,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             incarnation: line.number(2)?,
         },
         "expire" => Action::Expire,
+        "end-hold-off" => Action::EndHoldOff,
         "bootstrap" => Action::Bootstrap {
             global_prefix: line.word(1)?.to_owned(),
             initial_members: (2..line.words.len())
@@ -157,17 +186,26 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             token: line.option("token", 1)?,
             uses: u32::try_from(line.option("uses", 1)?).unwrap(),
         }),
+        "initialize" => Action::Initialize(initialize(line)?),
+        "admit" => Action::AdmitName {
+            name: node_name(line.word(1)?)?,
+            role: role(line.word(2)?)?,
+        },
+        "join-as" => Action::JoinMember(JoinMember {
+            name: node_name(line.word(1)?)?,
+            disk: u128::from(line.number(2)?),
+            info: node_info(line)?,
+        }),
+        "name" => Action::NameMember {
+            node: line.number(1)?,
+            name: node_name(line.word(2)?)?,
+        },
         "reserve" => Action::ReserveNode {
             token: line.number(1)?,
         },
         "change" => Action::ChangeMember(ChangeMember {
             node: line.number(1)?,
-            role: match line.word(2)? {
-                "voter" => Role::Voter,
-                "learner" => Role::Learner,
-                "leaving" => Role::Leaving,
-                other => return Err(format!("no such role: {other}")),
-            },
+            role: role(line.word(2)?)?,
             replaces: line.given("replaces")?,
         }),
         "remove" => Action::RemoveMember(line.number(1)?),

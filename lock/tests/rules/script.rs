@@ -17,7 +17,9 @@ use evermind_lock::member::Member;
 use evermind_lock::names::Key;
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::record::RecordKey;
-use evermind_lock::table::{ApplyBudget, AttachmentState, EntryContext, LockTable, Restoration};
+use evermind_lock::table::{
+    ApplyBudget, AttachmentState, EntryContext, Frozen, LockTable, Restoration,
+};
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
 use crate::actions::{action, session};
@@ -216,6 +218,7 @@ impl Script {
             "stored" => stored_text(&self.table),
             "audit" => audit_text(&self.table, line)?,
             "cluster" => cluster_text(&self.table),
+            "names" => names_text(&self.table),
             "key" => format!("{:?}", self.table.api_key(&line.hash(1)?)),
             "licence-key" => {
                 let found = self.table.licence_key(&line.hash(1)?);
@@ -254,7 +257,7 @@ impl Script {
                     token_floor: line.number(1)?,
                     hold_off_ms: line.number(2)?,
                 };
-                let frozen = self.table.freeze();
+                let frozen = admitting(self.table.freeze(), line);
                 let (node, longest_ms) = (frozen.restored_node(), frozen.longest_lease_ms());
                 let records = frozen.into_restored(restoration);
                 let table = LockTable::restore(records).map_err(|e| e.to_string())?;
@@ -410,4 +413,33 @@ fn cluster_text(table: &LockTable) -> String {
     let members: String = table.members().map(member).collect();
     let level = table.level();
     format!("prefix {:?} level {level}{members}", table.global_prefix())
+}
+
+/// Applies the option `names=a,b` of a restore.
+fn admitting(frozen: Frozen, line: &Line<'_>) -> Frozen {
+    match line.options.get("names") {
+        Some(names) => frozen.with_admitted_names(names.split(',').map(|n| n.parse().unwrap())),
+        None => frozen,
+    }
+}
+
+fn names_text(table: &LockTable) -> String {
+    let members = table.members().map(|member| {
+        let name = table.member_name(member.node);
+        format!("{} {}", member.node, name.map_or("-", |name| name.as_str()))
+    });
+    let pending = table
+        .pending_names()
+        .map(|(name, role)| format!("{name} {role:?}"));
+    let admitted = table
+        .admitted_names()
+        .into_iter()
+        .map(|name| name.to_string());
+    format!(
+        "members [{}] pending [{}] admitted [{}] first token {}",
+        members.collect::<Vec<_>>().join(", "),
+        pending.collect::<Vec<_>>().join(", "),
+        admitted.collect::<Vec<_>>().join(", "),
+        table.first_token()
+    )
 }

@@ -9,11 +9,11 @@ mod requests;
 use std::collections::BTreeMap;
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::command::{Description, KeyHash, KeyId, LicenceId, SessionId};
+use evermind_lock::command::{Description, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::licence::Period;
-use evermind_lock::member::Member;
-use evermind_lock::names::{IdentityId, LicenceName, Owner, Reason};
+use evermind_lock::member::{Member, Role};
+use evermind_lock::names::{IdentityId, LicenceName, NodeName, Owner, Reason};
 use evermind_lock::outcome::RevokeReason;
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::LockTable;
@@ -66,6 +66,19 @@ pub enum TableRecord {
     Session(SessionRecord),
     /// The pinned limit of a semaphore, and its expiry in ms of cluster time.
     PinnedLimit(u32, u64),
+    /// The names of the nodes, and the first fencing token.
+    Roster(RosterRecord),
+}
+
+/// The names of the nodes, and the first fencing token. An empty roster is not stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RosterRecord {
+    /// The name of each member that has one.
+    pub names: BTreeMap<NodeId, NodeName>,
+    /// The admitted names that no member has, with their roles.
+    pub pending: BTreeMap<NodeName, Role>,
+    /// The cluster's first fencing token; 0 if it was not recorded.
+    pub first_token: u64,
 }
 
 /// A session: its locks are held for as long as its client sends keep-alives.

@@ -15,6 +15,7 @@ mod licences;
 mod limits;
 mod members;
 mod multi_key;
+mod node_names;
 mod sessions;
 mod views;
 mod wait_queue;
@@ -37,7 +38,7 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, IdempotencyRecord, LicenceRecord,
-    SessionRecord, WaiterRecord,
+    RosterRecord, SessionRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -151,6 +152,9 @@ pub struct Model {
     sharing_of: BTreeMap<IdentityId, usize>,
     waiters_of: BTreeMap<IdentityId, usize>,
     members: BTreeMap<NodeId, Member>,
+    roster: RosterRecord,
+    /// The cluster time before which nothing new is granted.
+    hold_off_until_ms: u64,
     sessions: BTreeMap<SessionId, SessionRecord>,
     /// The join token for which each id is reserved.
     reserved: BTreeMap<NodeId, u64>,
@@ -296,6 +300,14 @@ impl Model {
             (Action::ReserveNode { token }, _) => self.reserve_node(token),
             (Action::ChangeMember(change), _) => self.change_member(change),
             (Action::RemoveMember(node), _) => self.remove_member(node),
+            (Action::Initialize(initial), _) => self.initialize(initial),
+            (Action::AdmitName { name, role }, _) => self.admit_name(name, role),
+            (Action::JoinMember(join), _) => self.join_member(join),
+            (Action::NameMember { node, name }, _) => self.name_member(node, name),
+            (Action::EndHoldOff, _) => {
+                self.hold_off_until_ms = self.hold_off_until_ms.min(self.now_ms);
+                Outcome::Done
+            }
             (Action::RaiseLevel(level), _) => self.raise_level(level),
             (Action::AddApiKey { hash, identity }, _) => self.add_configured_key(hash, identity),
             (Action::CreateLicence(create), _) => self.create_licence(create),

@@ -32,6 +32,11 @@ impl HoldOff {
         }
     }
 
+    /// Resumes grants now. The longest recent lease is kept, for the pause after a later restore.
+    pub(crate) fn end(&mut self, now_ms: u64) {
+        self.until_ms = self.until_ms.min(now_ms);
+    }
+
     pub(crate) fn note_lease(&mut self, now_ms: u64, left_ms: u64) {
         let day = now_ms / DAY_MS;
         if day != self.day {

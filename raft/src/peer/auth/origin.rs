@@ -46,8 +46,10 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
                 Err("a disconnect notice for all clients of another node")
             }
         }
+        Action::NameMember { node, .. } if *node != from.node => Err("a name for another node"),
         Action::Expire
         | Action::Bootstrap { .. }
+        | Action::Initialize(_)
         | Action::RecordMember(_)
         | Action::RemoveMember(_)
         | Action::AddApiKey { .. } => Err("a leader-only action"),
@@ -60,6 +62,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::EvictWaiter(_)
         | Action::SetLimit(_)
         | Action::CloseSession(_)
+        | Action::EndHoldOff
         | Action::Extend(_)
         | Action::Release(_)
         | Action::CreateLicence(_)
@@ -71,6 +74,9 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::DeleteApiKey { .. }
         | Action::DeleteApiKeyById { .. }
         | Action::AddMember(_)
+        | Action::JoinMember(_)
+        | Action::AdmitName { .. }
+        | Action::NameMember { .. }
         | Action::ReserveNode { .. }
         | Action::Session(_)
         | Action::KeepSessions(_)

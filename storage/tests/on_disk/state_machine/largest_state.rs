@@ -198,6 +198,11 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             PINNED_LIMITS_MAX * record((14_u8, long()), (15_u8, PERMITS_MAX, N))
         },
         RecordKey::ReservedNode(_) => MEMBERS_MAX * record((12_u8, N), (12_u8, N)),
+        RecordKey::Roster => {
+            let name = || text(evermind_lock::limits::NODE_NAME_BYTES_MAX);
+            let names = vec![(N, name()); MEMBERS_MAX];
+            record(16_u8, (16_u8, names, vec![(name(), 0_u8); MEMBERS_MAX], N))
+        },
         // The operator chooses the texts of these two. 1 KiB each is generous.
         RecordKey::Member(_) => {
             let info = ([(); 4].map(|()| text(1_024)), 2_u8);

@@ -145,6 +145,11 @@ impl Model {
             self.process_due(resource, holder);
             lookup = self.look_up(&caller, OperationKind::Acquire, idempotency)?;
         }
+        // A new cluster grants nothing while leases of a lost one may be valid.
+        if self.now_ms < self.hold_off_until_ms {
+            let left_ms = self.hold_off_until_ms - self.now_ms;
+            return Err(Refusal::Restoring { left_ms });
+        }
         // The request may have settled the one that it renews.
         if self.first_settled_wait().is_some() {
             self.clean_wait_of(&resource, &acquire.holder);

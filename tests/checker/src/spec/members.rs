@@ -30,7 +30,7 @@ impl Model {
         }
     }
 
-    fn free_id(&self) -> NodeId {
+    pub(super) fn free_id(&self) -> NodeId {
         let above = self.members.keys().next_back().map_or(1, |last| last + 1);
         above.max(self.next_node)
     }
@@ -123,6 +123,7 @@ impl Model {
             return no(Refusal::Member(MemberRefusal::LastVoter));
         }
         self.members = after;
+        self.drop_taken_names();
         Outcome::Done
     }
 
@@ -138,6 +139,7 @@ impl Model {
             return refuse(MemberRefusal::Unknown(node));
         }
         self.members.remove(&node);
+        self.roster.names.remove(&node);
         for member in self.members.values_mut() {
             if member.replaces == Some(node) {
                 member.replaces = None;

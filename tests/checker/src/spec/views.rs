@@ -153,8 +153,7 @@ impl Model {
             next_node: self.next_node,
             global_prefix: self.global_prefix.clone(),
             revoked: self.revoked.clone(),
-            // No history begins with a restore.
-            hold_off_until_ms: 0,
+            hold_off_until_ms: self.hold_off_until_ms,
             lease_day,
             longest_ms: (
                 self.longest_on(lease_day),
@@ -164,6 +163,9 @@ impl Model {
             ),
         };
         records.insert(RecordKey::Meta, TableRecord::Meta(meta));
+        if self.roster != crate::records::RosterRecord::default() {
+            records.insert(RecordKey::Roster, TableRecord::Roster(self.roster.clone()));
+        }
         for resource in self.locks_in_use() {
             let record = self.lock_record(resource);
             records.insert(RecordKey::Lock(resource.clone()), record);

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use crate::plans::{crowded, flooded, history, planned};
+use crate::plans::{crowded, flooded, history, planned, renamed};
 use crate::{compare, setup};
 
 /// The names of the outcomes that the specification returned.
@@ -36,6 +36,9 @@ pub(crate) fn reach_decision(reached: &mut Reached, action: &Action, outcome: &O
         Action::UpdateLicence(_) => "UpdateLicence",
         Action::CloseSession(_) => "CloseSession",
         Action::RemoveMember(_) => "RemoveMember",
+        Action::AdmitName { .. } => "AdmitName",
+        Action::JoinMember(_) => "JoinMember",
+        Action::NameMember { .. } => "NameMember",
         _ => "Other",
     };
     reach(reached, outcome);
@@ -126,6 +129,16 @@ const WANTED: &[&str] = &[
     "CloseSession Refused SessionNotFound",
     "CloseSession Refused Forbidden Prefix",
     "RemoveMember Done",
+    "AdmitName Done",
+    "AdmitName Refused Member LastVoter",
+    "JoinMember MemberAdded",
+    "JoinMember Refused Member NotAdmitted",
+    "JoinMember Refused Member NameInUse",
+    "JoinMember Refused Member AddressInUse",
+    "JoinMember Refused Member DiskInUse",
+    "NameMember Done",
+    "NameMember Refused Member NameInUse",
+    "Refused Restoring",
     "Repeated",
     "Behind",
 ];
@@ -139,6 +152,7 @@ fn the_histories_reach_every_outcome() {
             vec(planned(), 200).boxed(),
             crowded().boxed(),
             flooded().boxed(),
+            renamed().boxed(),
         ];
         for plans in kinds {
             let (plans, setup) = (plans, setup()).new_tree(&mut runner).unwrap().current();

@@ -19,7 +19,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use coverage::{Reached, reach, reach_decision};
-use plans::{Planned, crowded, flooded, history, planned};
+use plans::{Planned, crowded, flooded, history, planned, renamed};
 use writer::Writer;
 
 /// The conditions under which a history is applied.
@@ -146,6 +146,11 @@ proptest! {
     ) {
         let at = at.index(plans.len());
         compare(&history(plans, Some(at)), setup, &mut Reached::new())?;
+    }
+
+    #[test]
+    fn the_table_agrees_on_names(plans in renamed(), setup in setup()) {
+        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
     }
 
     #[test]

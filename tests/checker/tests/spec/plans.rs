@@ -1,6 +1,7 @@
 //! Random histories.
 
 mod crowds;
+mod members;
 
 use std::ops::Range;
 
@@ -10,6 +11,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 pub(crate) use self::crowds::{crowded, flooded};
+pub(crate) use self::members::renamed;
 
 /// One step of a history, without its log index.
 #[derive(Debug, Clone)]
@@ -97,6 +99,14 @@ pub(crate) enum What {
     Found,
     Join(u64, u64),
     Reserve(u64),
+    /// The names of the initial members, the first token, and the hold-off in ms.
+    Initialize([Option<u64>; 3], u64, u64),
+    EndHoldOff,
+    Admit(u64, Role),
+    /// The name and the disk.
+    JoinAs(u64, u64),
+    /// The node and the name.
+    Name(u64, u64),
     /// The API key, the session, a TTL to open it, or else whether to keep it alive.
     Session(u64, u64, Option<u64>, bool),
     /// An idempotent request that opens a session: the API key, the TTL and the request's name.
@@ -280,6 +290,7 @@ fn what() -> impl Strategy<Value = What> {
         1 => (0..6_u64, 0..10_u64).prop_map(|(licence, key)| What::DeleteKeyById(licence, key)),
         1 => (1..4_u64).prop_map(What::Member),
         1 => Just(What::Found),
+        1 => members::step(),
         1 => (1..9_u64, 0..3_u64).prop_map(|(disk, token)| What::Join(disk, token)),
         1 => (0..3_u64).prop_map(What::Reserve),
         5 => (caller(), 0..2_u64, option::weighted(0.7, 1..60_000_u64), prop::bool::weighted(0.8))
@@ -343,7 +354,10 @@ pub(crate) fn history(mut plans: Vec<Planned>, upgrade_at: Option<usize>) -> Vec
     if let Some(at) = upgrade_at {
         // A member of an older release would prevent the upgrade.
         for plan in &mut plans[..at] {
-            if matches!(plan.what, What::Member(_) | What::Found | What::Join(..)) {
+            if matches!(
+                plan.what,
+                What::Member(_) | What::Found | What::Join(..) | What::Initialize(..)
+            ) {
                 plan.what = What::Expire;
             }
         }

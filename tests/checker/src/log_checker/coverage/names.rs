@@ -22,10 +22,11 @@ macro_rules! names {
 pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
-            Abandon Acquire AddApiKey AddMember BeginAudit Bootstrap ChangeMember CloseSession
-            CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode EndAudit EvictWaiter
-            Expire Extend ForceRelease KeepSessions RaiseLevel Reattach RecordMember Release
-            RemoveMember ReserveNode Resume RevokeLicence Session SetLimit UpdateLicence),
+            Abandon Acquire AddApiKey AddMember AdmitName BeginAudit Bootstrap ChangeMember
+            CloseSession CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode
+            EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize JoinMember
+            KeepSessions NameMember RaiseLevel Reattach RecordMember Release RemoveMember
+            ReserveNode Resume RevokeLicence Session SetLimit UpdateLicence),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet
             MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept
@@ -45,7 +46,8 @@ pub fn coverage_names() -> Vec<&'static str> {
             Waiters WaitersPerIdentity WaitersPerResource),
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
-        names!("refused Member", MemberRefusal: HasWaits LastVoter TokenUsed TooOld Unknown),
+        names!("refused Member", MemberRefusal:
+            AddressInUse DiskInUse HasWaits LastVoter NameInUse NotAdmitted TokenUsed TooOld Unknown),
     ]
     .concat()
 }

@@ -7,8 +7,8 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
-use evermind_lock::member::Role;
-use evermind_lock::names::{AuditText, KeyName, LicenceName, Owner, Reason};
+use evermind_lock::member::{InitialMember, Initialize, JoinMember, Role};
+use evermind_lock::names::{AuditText, KeyName, LicenceName, NodeName, Owner, Reason};
 use evermind_lock::table::LockTable;
 
 use super::Writer;
@@ -16,6 +16,10 @@ use super::values::{
     self, claim, hash, holder, info, key, key_range, keys_from, resource, session, several,
 };
 use crate::plans::What;
+
+fn node_name(number: u64) -> NodeName {
+    NodeName::new(&format!("n{number}")).unwrap()
+}
 
 impl Writer {
     #[allow(clippy::too_many_lines, reason = "one arm for each action")]
@@ -270,6 +274,32 @@ impl Writer {
                     idempotency: self.idempotency(named.as_ref(), 0),
                 },
             })),
+            What::Initialize(names, first_token, hold_off_ms) => {
+                let member = |(node, name): (u64, Option<u64>)| {
+                    let (name, peer) = (name.map(node_name), info(name.unwrap_or(node)).peer);
+                    (node, InitialMember { name, peer })
+                };
+                Action::Initialize(Initialize {
+                    global_prefix: "Named".to_owned(),
+                    members: (1..).zip(names).map(member).collect(),
+                    first_token,
+                    hold_off_ms,
+                })
+            }
+            What::EndHoldOff => Action::EndHoldOff,
+            What::Admit(name, role) => Action::AdmitName {
+                name: node_name(name),
+                role,
+            },
+            What::JoinAs(name, disk) => Action::JoinMember(JoinMember {
+                name: node_name(name),
+                disk: disk.into(),
+                info: info(disk),
+            }),
+            What::Name(node, name) => Action::NameMember {
+                node,
+                name: node_name(name),
+            },
             What::Reserve(token) => Action::ReserveNode { token },
             What::Change(node, role, replaces) => Action::ChangeMember(ChangeMember {
                 node,
