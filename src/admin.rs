@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod cluster;
+pub(crate) mod context;
 pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod sessions;

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::admin::{audit, backup, cluster, keys, licences, tls};
+use self::admin::{audit, backup, cluster, context, keys, licences, tls};
 
 /// The global allocator. mimalloc suits the server, where most small allocations are freed on
 /// another thread. See docs/performance.md for measurements.
@@ -50,6 +50,7 @@ enum Command {
     Keys(keys::Args),
     Licences(licences::Args),
     Cluster(cluster::Args),
+    Context(context::Args),
     Doctor(doctor::Args),
     Top(top::Args),
     Optimize(optimize::Args),
@@ -59,11 +60,17 @@ enum Command {
     Tls(tls::Args),
     Bench(bench::Args),
     Healthcheck(healthcheck::Args),
+    Completions(cli::manual::Completions),
+    Man(cli::manual::Man),
 }
 
 fn main() -> ExitCode {
     abort_on_panic();
-    let matches = Cli::command().get_matches();
+    let mut definition = Cli::command();
+    let matches = definition.get_matches_mut();
+    if let Err(failure) = cli::variables::check(&definition, &matches) {
+        return failure.report();
+    }
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = match cli.command {
         Command::Dev(args) => dev::run(&args),
@@ -74,6 +81,7 @@ fn main() -> ExitCode {
         Command::Keys(args) => keys::run(&args),
         Command::Licences(args) => licences::run(&args),
         Command::Cluster(args) => cluster::run(&args),
+        Command::Context(args) => context::run(&args),
         Command::Doctor(args) => doctor::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Optimize(args) => optimize::run(&args),
@@ -83,7 +91,10 @@ fn main() -> ExitCode {
         Command::Tls(args) => tls::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Healthcheck(args) => healthcheck::run(&args),
+        Command::Completions(args) => cli::manual::completions(&args, Cli::command()),
+        Command::Man(args) => cli::manual::man(&args, Cli::command()),
     };
+    cli::known_cluster::save();
     outcome.unwrap_or_else(|failure| failure.report())
 }
 
@@ -111,6 +122,9 @@ mod tests {
             "EVERMIND_CONFIG",
             "EVERMIND_LICENCE_KEY",
             "EVERMIND_BASE_URL",
+            "EVERMIND_CA_FILE",
+            "EVERMIND_CONTEXT",
+            "EVERMIND_CONTEXTS_FILE",
         ] {
             assert!(check(name).is_ok(), "{name}");
         }

@@ -20,21 +20,29 @@ use self::draw::draw;
 use self::picture::Picture;
 use crate::admin::cluster::views::query_all;
 use crate::cli::client_error::to_failure;
-use crate::cli::connection::Connection;
+use crate::cli::status_connection::StatusConnection;
 
 const EVERY: Duration = Duration::from_secs(1);
 const LOCKS_MAX: u32 = 1_000;
 
 /// Show a live view of the cluster and its busiest locks
 ///
-/// Press q to quit.
+/// The admin token is enough for the nodes; the locks need an API key. Press q to quit.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    connection: Connection,
+    connection: StatusConnection,
     /// Show only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
+}
+
+struct Clients {
+    status: Client,
+    /// True if `status` has the admin token.
+    is_operator: bool,
+    /// An error if there is no API key.
+    locks: Result<Client, Failure>,
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -42,17 +50,23 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         return Err(Failure::usage("top needs a terminal")
             .hint("for scripts, use `evermind cluster --json` and `evermind lock list --json`"));
     }
-    // Show an outage immediately instead of retrying.
-    let client = args.connection.client_of_all()?.fail_fast();
-    let watcher = args.connection.client()?;
+    let (status, is_operator) = args.connection.client_of_all()?;
+    let with_key = &args.connection.with_key;
+    let watcher = with_key.client();
+    let clients = Clients {
+        status,
+        is_operator,
+        // Show an outage immediately instead of retrying.
+        locks: with_key.client_of_all().map(Client::fail_fast),
+    };
     single_threaded()?.block_on(async {
         // Report an invalid API key before the screen is cleared.
-        client
-            .list(&args.prefix, None, Some(1), true)
-            .await
-            .map_err(to_failure)?;
+        if let (false, Ok(client)) = (is_operator, &clients.locks) {
+            let first = client.list(&args.prefix, None, Some(1), true).await;
+            first.map_err(to_failure)?;
+        }
         let mut terminal = ratatui::init();
-        let ended = show(args, &client, watcher, &mut terminal).await;
+        let ended = show(args, &clients, watcher.ok(), &mut terminal).await;
         ratatui::restore();
         ended
     })?;
@@ -61,14 +75,16 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn show(
     args: &Args,
-    client: &Client,
-    watcher: Client,
+    clients: &Clients,
+    watcher: Option<Client>,
     terminal: &mut ratatui::DefaultTerminal,
 ) -> Result<(), Failure> {
     let (keys, mut pressed) = channel(1);
     std::thread::spawn(move || read_keys(&keys));
     let picture = Arc::new(Mutex::new(Picture::default()));
-    tokio::spawn(follow(watcher, args.prefix.clone(), Arc::clone(&picture)));
+    if let Some(watcher) = watcher {
+        tokio::spawn(follow(watcher, args.prefix.clone(), Arc::clone(&picture)));
+    }
     tokio::spawn(count_seconds(Arc::clone(&picture)));
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -79,7 +95,7 @@ async fn show(
         }
         tokio::select! {
             _ = pressed.recv() => return Ok(()),
-            shown = renew(&picture, args, client, terminal) => shown?,
+            shown = renew(&picture, args, clients, terminal) => shown?,
         }
     }
 }
@@ -88,7 +104,7 @@ async fn show(
 async fn renew(
     picture: &Mutex<Picture>,
     args: &Args,
-    client: &Client,
+    clients: &Clients,
     terminal: &mut ratatui::DefaultTerminal,
 ) -> Result<(), Failure> {
     let mut show = || {
@@ -97,11 +113,18 @@ async fn renew(
         drawn.map_err(|error| Failure::new(format!("cannot write to the terminal: {error}")))?;
         Ok::<_, Failure>(())
     };
-    let nodes = query_all(client, false).await;
+    let nodes = query_all(&clients.status, clients.is_operator).await;
     {
         let mut picture = picture.lock();
         picture.nodes = nodes;
     }
+    let client = match &clients.locks {
+        Ok(client) => client,
+        Err(failure) => {
+            picture.lock().trouble = Some(format!("locks are not shown: {}", failure.message));
+            return show();
+        }
+    };
     show()?;
     let before = Instant::now();
     let page = client

@@ -16,6 +16,8 @@ function start(program, args, ready) {
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith('EVERMIND_')),
   );
+  // The user's commands must not find this cluster.
+  Object.assign(env, { XDG_CONFIG_HOME: '/dev/null', XDG_RUNTIME_DIR: '/dev/null' });
   const child = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
   children.push(child);
   return new Promise((resolve, reject) => {

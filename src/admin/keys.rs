@@ -80,12 +80,10 @@ struct Terms {
 struct TeamArgs {
     #[command(flatten)]
     nodes: Nodes,
-    /// Licence key, issued by the cluster's operator
     #[arg(long = "licenceKey", short = 'l', visible_alias = "licence-key")]
     #[arg(
-        env = "EVERMIND_LICENCE_KEY",
         value_name = "KEY",
-        hide_env_values = true
+        help = "Licence key, issued by the cluster's operator [env: EVERMIND_LICENCE_KEY=]"
     )]
     licence_key: Option<String>,
     /// Print the server's response as JSON
@@ -94,9 +92,10 @@ struct TeamArgs {
 }
 
 impl TeamArgs {
-    fn licence_key(&self) -> Result<&str, Failure> {
-        match self.licence_key.as_deref().map(str::trim) {
-            Some(key) if !key.is_empty() => check(SecretKind::LicenceKey, key),
+    fn licence_key(&self) -> Result<String, Failure> {
+        let key = self.licence_key.clone().or(self.nodes.licence_key()?);
+        match key.as_deref().map(str::trim) {
+            Some(key) if !key.is_empty() => check(SecretKind::LicenceKey, key).map(str::to_owned),
             _ => Err(Failure::usage("no licence key given").hint(
                 "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, and `evermind dev` prints one at startup",
             )),
@@ -108,8 +107,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (Command::Create { common, .. }
     | Command::List { common }
     | Command::Delete { common, .. }) = &args.command;
-    let licence_key = common.licence_key()?;
-    let client = Client::without_key(common.nodes.urls())
+    let licence_key = &common.licence_key()?;
+    let client = Client::without_key(common.nodes.urls()?)
         .map_err(to_failure)?
         .fail_fast();
     let client = common.nodes.trusted_by(client)?;
@@ -125,7 +124,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
         Command::Create { terms, .. } => {
             let request = ApiKeyRequest {
-                licence_key: licence_key.to_owned(),
+                licence_key: licence_key.clone(),
                 name: terms.name.clone(),
                 expires: terms.expires.clone(),
                 prefix: terms.prefix.clone(),

@@ -17,7 +17,7 @@ const TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminConnection {
     #[command(flatten)]
-    nodes: Nodes,
+    pub(crate) nodes: Nodes,
     #[command(flatten)]
     token: AdminToken,
 }
@@ -43,39 +43,59 @@ impl AdminConnection {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.token.client(&self.nodes)
     }
+
+    /// Returns a client that does not expect the cluster that the context records.
+    pub(crate) fn client_of_any_cluster(&self) -> Result<Client, Failure> {
+        self.nodes.with_ca(self.token.bare_client(&self.nodes)?)
+    }
 }
 
 impl AdminToken {
     pub(crate) fn client(&self, nodes: &Nodes) -> Result<Client, Failure> {
-        let token = self.read(|name| std::env::var_os(name))?;
-        let client = Client::admin(nodes.urls(), &token).map_err(to_failure)?;
-        nodes.trusted_by(client)
+        nodes.trusted_by(self.bare_client(nodes)?)
+    }
+
+    fn bare_client(&self, nodes: &Nodes) -> Result<Client, Failure> {
+        let saved = &nodes.target()?.saved.admin_token;
+        let token = self.given(nodes.variables()?)?.or_else(|| saved.clone());
+        let token = token.ok_or_else(|| {
+            let hint = "select a context with `evermind context use`, or set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to the token that the nodes were started with";
+            nodes.missing("admin token", "--admin-token-file", hint)
+        })?;
+        Client::admin(nodes.urls()?, &token).map_err(to_failure)
+    }
+
+    pub(super) fn has_flag(&self) -> bool {
+        self.admin_token.is_some() || self.admin_token_file.is_some()
     }
 
     /// Reads the token from a flag, or else from an environment variable.
-    fn read(&self, variables: impl Fn(&str) -> Option<OsString>) -> Result<String, Failure> {
+    pub(super) fn given(
+        &self,
+        variables: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Option<String>, Failure> {
         let flags = (self.admin_token.clone(), self.admin_token_file.clone());
-        let token = secret::read_or_variable("--admin-token", TOKEN, flags, variables)?;
-        let token = token.ok_or_else(|| {
-            Failure::usage("no admin token given").hint(format!(
-                "set --admin-token-file, {TOKEN}_FILE or {TOKEN} to the token that the nodes were started with; `evermind dev` prints one"
-            ))
-        })?;
-        // No node accepts a weak token, so reject it without sending it.
-        if let Err(fault) = AdminTokens::parse(&token) {
-            return Err(Failure::usage(format!("invalid admin token: {fault}"))
-                .hint("use the token that the nodes were started with"));
-        }
-        if token.lines().count() > 1 {
-            return Err(Failure::usage("several admin tokens given")
-                .hint("copy only your own line from the nodes' token file, which has one line per operator"));
-        }
-        // The line may start with the operator's name.
-        let token = token.split_whitespace().last();
-        Ok(token
-            .expect("the validated line contains a token")
-            .to_owned())
+        let text = secret::read_or_variable("--admin-token", TOKEN, flags, variables)?;
+        text.as_deref().map(single_token).transpose()
     }
+}
+
+/// Returns the token in one line of the nodes' token file. Fails if no node would accept it.
+pub(crate) fn single_token(text: &str) -> Result<String, Failure> {
+    if let Err(fault) = AdminTokens::parse(text) {
+        return Err(Failure::usage(format!("invalid admin token: {fault}"))
+            .hint("use the token that the nodes were started with"));
+    }
+    if text.lines().count() > 1 {
+        return Err(Failure::usage("several admin tokens given").hint(
+            "copy only your own line from the nodes' token file, which has one line per operator",
+        ));
+    }
+    // The line may start with the operator's name.
+    let token = text.split_whitespace().last();
+    Ok(token
+        .expect("the validated line contains a token")
+        .to_owned())
 }
 
 #[cfg(test)]
@@ -95,10 +115,11 @@ mod tests {
     fn token(flags: &[&str], variables: &[(&str, &str)]) -> Result<String, Failure> {
         let words = ["evermind"].iter().chain(flags);
         let cli: Cli = clap::Parser::try_parse_from(words).unwrap();
-        cli.connection.token.read(|name| {
+        let token = cli.connection.token.given(|name| {
             let found = variables.iter().find(|(n, _)| *n == name);
             found.map(|(_, value)| value.into())
-        })
+        });
+        token.map(Option::unwrap)
     }
 
     #[test]
@@ -124,8 +145,7 @@ mod tests {
     #[test]
     fn an_invalid_token_is_rejected_with_a_hint_and_not_printed() {
         for (flags, variables) in [
-            (&[][..], &[][..]),
-            (&[], &[(TOKEN, STRONG), (TOKEN_FILE, "x")]),
+            (&[][..], &[(TOKEN, STRONG), (TOKEN_FILE, "x")][..]),
             (&["--admin-token", "short"], &[]),
             (&["--admin-token", &format!("a {STRONG}\nb f{STRONG}")], &[]),
             (&["--admin-token-file", "/nowhere/x"], &[]),

@@ -1,6 +1,8 @@
 //! Flags that select the cluster and the API key.
 
-use std::path::PathBuf;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use evermind_client::{Client, Trust, tls_config};
@@ -8,39 +10,65 @@ use evermind_process::exit::Failure;
 use evermind_process::secret;
 
 use super::client_error::to_failure;
+use super::contexts::{Context, Contexts};
+use super::known_cluster;
+use super::running_dev::RunningDev;
+use super::target::{CONTEXT_VARIABLE, Selection, Target, URL_VARIABLE};
 
 /// Response timeout for commands that query every node.
-const ANSWER_GRACE: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(3);
 
-const API_KEY: &str = "EVERMIND_API_KEY";
-
-/// The default for `--url`: the three nodes that `evermind dev` starts.
-const DEFAULT_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
+pub(crate) const API_KEY: &str = "EVERMIND_API_KEY";
+const CA_FILE: &str = "EVERMIND_CA_FILE";
 
 /// The cluster to connect to.
+// The variables are not read through clap, because a flag can override another flag's variable.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Nodes {
-    /// Comma-separated node addresses
-    #[arg(long, env = "EVERMIND_BASE_URL", value_name = "URL,…", default_value = DEFAULT_URLS)]
-    #[arg(value_delimiter = ',', hide_default_value = true)]
+    #[arg(id = "cluster_url", long = "url", value_name = "URL,…")]
     #[arg(
+        help = "Comma-separated node addresses [env: EVERMIND_BASE_URL=]",
         long_help = "Comma-separated node addresses. Most requests go to a random node, and \
         fail over to another node if it is down or slow.\n\
-        The default is the cluster of `evermind dev`: ports 7601 to 7603 on this machine."
+        The default is the current context, or else a running `evermind dev`.\n\n\
+        [env: EVERMIND_BASE_URL=]"
     )]
     url: Vec<String>,
-    /// CA certificate (PEM) for verifying https:// nodes [default: the system trust store]
+    #[arg(id = "cluster_context", long = "context", value_name = "NAME")]
+    #[arg(help = "Saved cluster and credentials; see `evermind context` [env: EVERMIND_CONTEXT=]")]
+    context: Option<String>,
+    #[arg(long, value_name = "FILE")]
     #[arg(
-        long,
-        env = "EVERMIND_CA_FILE",
-        value_name = "FILE",
-        hide_env_values = true
+        help = "CA certificate (PEM) for verifying https:// nodes [default: the context's CA, \
+        or else the system trust store] [env: EVERMIND_CA_FILE=]"
     )]
     ca_file: Option<PathBuf>,
+    #[arg(skip)]
+    target: OnceLock<Box<Target>>,
 }
 
 impl Nodes {
+    pub(crate) fn urls(&self) -> Result<&[String], Failure> {
+        Ok(&self.target()?.urls)
+    }
+
+    /// Returns the name and the contents of the context that this command uses. Returns `None` for
+    /// a development cluster, and if a URL is not the context's.
+    pub(crate) fn context(&self) -> Result<Option<(&str, &Context)>, Failure> {
+        let target = self.target()?;
+        Ok(target.context.as_deref().map(|name| (name, &target.saved)))
+    }
+
+    /// Makes `client` trust the cluster's CA, and expect the cluster that the context records.
     pub(crate) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
+        let client = self.with_ca(client)?;
+        match self.context()? {
+            Some((name, context)) => known_cluster::expect(client, name, context),
+            None => Ok(client),
+        }
+    }
+
+    pub(super) fn with_ca(&self, client: Client) -> Result<Client, Failure> {
         match self.ca()? {
             Some(pem) => client.with_ca(&pem).map_err(to_failure),
             None => Ok(client),
@@ -53,23 +81,70 @@ impl Nodes {
         tls_config(trust).map_err(to_failure)
     }
 
-    fn ca(&self) -> Result<Option<Vec<u8>>, Failure> {
-        let file = self.ca_file.as_ref();
-        // An empty variable counts as unset.
-        let file = file.filter(|file| !file.as_os_str().is_empty());
-        let read = |file: &PathBuf| {
-            std::fs::read(file).map_err(|error| {
-                let what = format!("cannot read {} (--ca-file): {error}", file.display());
-                Failure::usage(what).hint("use the ca.crt that `evermind tls init` created")
-            })
-        };
-        file.map(read).transpose()
+    /// Returns the licence key in `EVERMIND_LICENCE_KEY`, or else the key of a running `dev`.
+    pub(crate) fn licence_key(&self) -> Result<Option<String>, Failure> {
+        let set = self.variables()?("EVERMIND_LICENCE_KEY");
+        let set = set.map(|key| key.to_string_lossy().into_owned());
+        Ok(set.or(self.target()?.licence_key.clone()))
     }
 
-    pub(crate) fn urls(&self) -> impl Iterator<Item = &str> {
-        let urls = self.url.iter().map(String::as_str);
-        urls.filter(|url| !url.trim().is_empty())
+    /// Returns a reader of the non-empty variables that apply to the selected cluster.
+    pub(super) fn variables(&self) -> Result<impl Fn(&str) -> Option<OsString> + use<>, Failure> {
+        let apply = !self.target()?.ignores_variables;
+        Ok(move |name: &str| std::env::var_os(name).filter(|value| apply && !value.is_empty()))
     }
+
+    /// Returns the error for a missing credential. Its hint says why the context has none, or is
+    /// `hint` if there is no context.
+    pub(super) fn missing(&self, what: &str, flag: &str, hint: &str) -> Failure {
+        let target = self.target.get();
+        let hint = match target.map(|target| (&target.context, &target.unused_context)) {
+            Some((Some(name), _)) => format!(
+                "the context `{name}` has none: set {flag}, or save one with `evermind context set {name} {flag} FILE`"
+            ),
+            Some((_, Some(name))) => format!(
+                "the credentials of the context `{name}` are sent only to its own URLs: set {flag}, or omit --url and {URL_VARIABLE}"
+            ),
+            _ => hint.to_owned(),
+        };
+        Failure::usage(format!("no {what} given")).hint(hint)
+    }
+
+    pub(super) fn target(&self) -> Result<&Target, Failure> {
+        if let Some(target) = self.target.get() {
+            return Ok(target);
+        }
+        let variable = |name| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
+        let selection = Selection {
+            url_flag: (!self.url.is_empty()).then(|| self.url.join(",")),
+            context_flag: self.context.clone(),
+            url_variable: variable(URL_VARIABLE),
+            context_variable: variable(CONTEXT_VARIABLE).filter(|name| !name.is_empty()),
+        };
+        let target = selection.target(&Contexts::load()?, RunningDev::all)?;
+        Ok(self.target.get_or_init(|| Box::new(target)))
+    }
+
+    fn ca_file(&self) -> Result<Option<PathBuf>, Failure> {
+        let variable = self.variables()?(CA_FILE).map(PathBuf::from);
+        Ok(self.ca_file.clone().or(variable))
+    }
+
+    fn ca(&self) -> Result<Option<Vec<u8>>, Failure> {
+        match self.ca_file()? {
+            Some(file) => read_ca(&file).map(Some),
+            None => Ok(self.target()?.saved.ca.clone().map(String::into_bytes)),
+        }
+    }
+}
+
+/// Reads the file of `--ca-file`.
+pub(crate) fn read_ca(file: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(file).map_err(|error| {
+        let what = format!("cannot read {} (--ca-file): {error}", file.display());
+        Failure::usage(what)
+            .hint("use the cluster's CA certificate, which `evermind context ca` prints")
+    })
 }
 
 /// The connection flags and `--json`, shared by the commands that send a single API request.
@@ -103,32 +178,43 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Reads the API key from a flag, or else from an environment variable.
+    /// Reads the API key from a flag, or else from an environment variable, or else from the context.
     pub(crate) fn api_key(&self) -> Result<String, Failure> {
+        let saved = &self.nodes.target()?.saved.api_key;
+        let key = self.given_api_key()?.or_else(|| saved.clone());
+        key.filter(|key| !key.is_empty()).ok_or_else(|| {
+            let hint = "set --api-key-file or EVERMIND_API_KEY, or select a context; `evermind keys create` creates a key, and `evermind dev` starts a local cluster that needs neither. `lock run` passes the key to its command only with --pass-api-key";
+            self.nodes.missing("API key", "--api-key-file", hint)
+        })
+    }
+
+    /// Reads the API key from a flag, or else from an environment variable.
+    pub(super) fn given_api_key(&self) -> Result<Option<String>, Failure> {
         let flags = (self.api_key.clone(), self.api_key_file.clone());
-        let variables = |name: &str| std::env::var_os(name);
-        match secret::read_or_variable("--api-key", API_KEY, flags, variables)? {
-            Some(key) if !key.is_empty() => Ok(key),
-            _ => Err(Failure::usage("no API key given")
-                .hint("set --api-key-file or EVERMIND_API_KEY; `evermind keys create` creates a key, and `evermind dev` prints one at startup. `lock run` passes the key to its command only with --pass-api-key")),
-        }
+        secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)
+    }
+
+    pub(super) fn has_api_key_flag(&self) -> bool {
+        self.api_key.is_some() || self.api_key_file.is_some()
     }
 
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let client = Client::new(self.nodes.urls(), &self.api_key()?).map_err(to_failure)?;
+        let client = Client::new(self.nodes.urls()?, &self.api_key()?).map_err(to_failure)?;
         self.nodes.trusted_by(client)
     }
 
     /// Returns the environment variables with which another `evermind` process gets this connection.
     pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Failure> {
         let mut variables = vec![
-            ("EVERMIND_BASE_URL", self.nodes.url.join(",")),
+            (URL_VARIABLE, self.nodes.urls()?.join(",")),
             (API_KEY, self.api_key()?),
         ];
+        if let Some((name, _)) = self.nodes.context()? {
+            variables.push((CONTEXT_VARIABLE, name.to_owned()));
+        }
         // The other process may change its directory.
-        let ca_file = self.nodes.ca_file.as_ref();
-        if let Some(Ok(file)) = ca_file.map(std::path::absolute) {
-            variables.push(("EVERMIND_CA_FILE", file.to_string_lossy().into_owned()));
+        if let Some(Ok(file)) = self.nodes.ca_file()?.map(std::path::absolute) {
+            variables.push((CA_FILE, file.to_string_lossy().into_owned()));
         }
         Ok(variables)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::LockInfo;
+use evermind_client::{ClusterInfo, Code, LockInfo};
 use evermind_process::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -15,6 +15,9 @@ use crate::admin::cluster::quorum::Quorum;
 use crate::admin::cluster::views::{self, View};
 use crate::cli::duration;
 use crate::lock::show::owners;
+
+/// Leaves room for the other columns on a terminal with 80 columns.
+const NAME_WIDTH_MAX: u16 = 19;
 
 pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
     let nodes = u16::try_from(picture.nodes.len()).unwrap_or(u16::MAX);
@@ -82,6 +85,15 @@ fn escaped_row(cells: [String; 6]) -> Row<'static> {
     Row::new(cells.map(|cell| escape::line(&cell)))
 }
 
+/// Returns the name of the responding node, or its id if it has no name.
+fn name(node: &ClusterInfo) -> String {
+    let own = node.members.iter().find(|member| member.id == node.id);
+    let name = own
+        .map(|member| &member.name)
+        .filter(|name| !name.is_empty());
+    name.cloned().unwrap_or_else(|| node.id.to_string())
+}
+
 fn node_table(nodes: &[View]) -> Table<'static> {
     let leader = views::of_leader(nodes).map(|response| &response.value);
     let row = |(endpoint, view): &View| {
@@ -92,7 +104,7 @@ fn node_table(nodes: &[View]) -> Table<'static> {
                 let member = members.into_iter().find(|member| member.id == node.id);
                 let lag = member.and_then(|member| member.lag);
                 [
-                    node.id.to_string(),
+                    name(node),
                     node.role.to_string(),
                     node.term.to_string(),
                     node.applied_index.to_string(),
@@ -100,7 +112,11 @@ fn node_table(nodes: &[View]) -> Table<'static> {
                     endpoint.to_string(),
                 ]
             }
-            Err(_) => ["?", "no reply", "-", "-", "-", &endpoint.to_string()].map(str::to_owned),
+            Err(error) => {
+                let is_empty = error.code() == Some(&Code::NoCluster);
+                let role = if is_empty { "empty" } else { "no reply" };
+                ["?", role, "-", "-", "-", &endpoint.to_string()].map(str::to_owned)
+            }
         };
         let row = escaped_row(cells);
         if view.is_err() {
@@ -109,7 +125,9 @@ fn node_table(nodes: &[View]) -> Table<'static> {
             row
         }
     };
-    let widths = [4, 10, 6, 12, 8].map(Constraint::Length);
+    let longest = views::known(nodes).map(|node| name(node).len()).max();
+    let name_width = u16::try_from(longest.unwrap_or_default()).unwrap_or(u16::MAX);
+    let widths = [name_width.clamp(4, NAME_WIDTH_MAX), 10, 6, 12, 8].map(Constraint::Length);
     let widths = widths.into_iter().chain([Constraint::Min(20)]);
     let header = Row::new(["NODE", "ROLE", "TERM", "APPLIED", "LAG", "ADDRESS"]).bold();
     Table::new(nodes.iter().map(row), widths)

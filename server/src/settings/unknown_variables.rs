@@ -10,10 +10,14 @@ use super::{Settings, variable};
 const PREFIX: &str = "EVERMIND_";
 
 /// Accepted `EVERMIND_` variables that do not correspond to a flag.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 12] = [
     "EVERMIND_LOG",
     "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
+    "EVERMIND_BASE_URL",
+    "EVERMIND_CA_FILE",
+    "EVERMIND_CONTEXTS_FILE",
+    "EVERMIND_LICENCE_KEY",
     // `deploy/keys.sh` reads it in the same image.
     "EVERMIND_KEYS_DIR",
     // `lock run` and the SDK's `withLock` set these for the command that they run.

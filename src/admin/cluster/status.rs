@@ -13,12 +13,12 @@ use super::mixture;
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use super::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
-use crate::cli::connection::Connection;
+use crate::cli::status_connection::StatusConnection;
 use crate::cli::{output, table};
 
-pub(super) fn run(connection: &Connection, json: bool) -> Result<ExitCode, Failure> {
-    let client = connection.client_of_all()?;
-    let mut views = single_threaded()?.block_on(query_all(&client, false));
+pub(super) fn run(connection: &StatusConnection, json: bool) -> Result<ExitCode, Failure> {
+    let (client, is_operator) = connection.client_of_all()?;
+    let mut views = single_threaded()?.block_on(query_all(&client, is_operator));
     if views.iter().all(|(_, view)| view.is_err()) {
         // A rejection is more informative than a connection error.
         let refused = |(_, view): &View| matches!(view, Err(Error::Refused(_)));

@@ -11,8 +11,10 @@ use super::job::Job;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
-/// The command needs only the API key, which it gets in `EVERMIND_API_KEY`.
+/// The command needs only the variables of this connection, which are set afterwards.
 const UNSET: &[&str] = &[
+    "EVERMIND_CA_FILE",
+    "EVERMIND_CONTEXT",
     "EVERMIND_API_KEY_FILE",
     "EVERMIND_LICENCE_KEY",
     "EVERMIND_ADMIN_TOKEN",

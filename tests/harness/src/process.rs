@@ -225,13 +225,18 @@ pub fn evermind() -> Command {
     stripped(Command::new(&*EVERMIND))
 }
 
-/// Removes the variables that Evermind reads from a command's environment.
+/// Removes the variables that Evermind reads from a command's environment, and hides the user's
+/// contexts and development clusters. A test that needs them sets `EVERMIND_CONTEXTS_FILE` or
+/// `XDG_RUNTIME_DIR`.
 pub fn stripped(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("EVERMIND_") {
             command.env_remove(name);
         }
     }
+    // Not `EVERMIND_CONTEXTS_FILE`: the nodes of earlier versions refuse a variable that they lack.
+    command.env("XDG_CONFIG_HOME", "/dev/null");
+    command.env("XDG_RUNTIME_DIR", "/dev/null");
     command
 }
 

@@ -15,6 +15,12 @@ use crate::workspace::Workspace;
 /// The base port of the cluster. Not the default, which a developer's own cluster may have.
 const PORT: &str = "27600";
 
+/// Hides the user's contexts and development clusters.
+const WITHOUT_CONTEXTS: [(&str, &str); 2] = [
+    ("XDG_CONFIG_HOME", "/dev/null"),
+    ("XDG_RUNTIME_DIR", "/dev/null"),
+];
+
 /// `evermind dev` and its nodes.
 const PROCESSES: usize = 4;
 
@@ -51,6 +57,7 @@ pub(super) fn run(workspace: &Workspace, program: &Path, counts: &Path) -> Resul
         let counts = counts.join(name);
         let mut dev = workspace.program(&program, &["dev", "--json", "--port", PORT]);
         dev.args(tls)
+            .envs(WITHOUT_CONTEXTS)
             .env("LLVM_PROFILE_FILE", counts.join("%p.profraw"))
             .stdout(Stdio::piped());
         let mut dev = dev.spawn().context("starting evermind dev")?;
@@ -91,6 +98,8 @@ fn load(workspace: &Workspace, program: &str, dev: &mut Child) -> Result<()> {
         let mut bench = workspace.program(program, &["bench", "--json"]);
         bench
             .args(load.split(' '))
+            .envs(WITHOUT_CONTEXTS)
+            .env_remove("EVERMIND_CONTEXT")
             .env("EVERMIND_BASE_URL", cluster.endpoints.join(","))
             .env("EVERMIND_API_KEY", &cluster.api_key)
             .env_remove("EVERMIND_CA_FILE")

@@ -1,0 +1,179 @@
+//! The subcommands of `evermind context` that change the file.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use evermind_client::{Client, Trust, tls_config};
+use evermind_process::exit::Failure;
+use evermind_process::{say, secret};
+
+use crate::cli::admin_connection::single_token;
+use crate::cli::client_error::to_failure;
+use crate::cli::connection::read_ca;
+use crate::cli::contexts::{self, Context, Contexts};
+use crate::cli::known_cluster;
+use crate::cli::target::{CONTEXT_VARIABLE, URL_VARIABLE};
+
+/// Enough for a bundle of all public CAs.
+const EXPORT_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    evermind context add prod --url https://a.example:7600 --ca-file ca.crt --api-key-file key\n  \
+    ssh ann@ops evermind context export prod | evermind context add prod --from -")]
+pub(super) struct Add {
+    /// Name of the new context
+    name: String,
+    /// Start from the output of `evermind context export`; - reads stdin
+    #[arg(long, value_name = "FILE", required_unless_present = "url")]
+    from: Option<PathBuf>,
+    #[command(flatten)]
+    fields: Fields,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Change {
+    #[command(flatten)]
+    fields: Fields,
+    /// Accept the next cluster that responds, even if it is older than the recorded one
+    #[arg(long)]
+    forget_cluster: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct Fields {
+    /// Comma-separated addresses of all nodes, or of their load balancer
+    #[arg(long, value_name = "URL,…", value_delimiter = ',')]
+    url: Vec<String>,
+    /// CA certificates (PEM) for verifying https:// nodes
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// File that contains the API key
+    #[arg(long, value_name = "FILE")]
+    api_key_file: Option<PathBuf>,
+    /// File that contains the admin token
+    #[arg(long, value_name = "FILE")]
+    admin_token_file: Option<PathBuf>,
+}
+
+impl Fields {
+    /// Reads the files. Call this before the contexts file is locked: a file may be a pipe.
+    fn read(&self) -> Result<Context, Failure> {
+        let ca = self.ca_file.as_deref().map(read_ca).transpose()?;
+        let token = secret::read("--admin-token", None, self.admin_token_file.as_deref())?;
+        Ok(Context {
+            urls: self.url.iter().map(|url| url.trim().to_owned()).collect(),
+            ca: ca.map(|pem| String::from_utf8_lossy(&pem).replace("\r\n", "\n")),
+            api_key: secret::read("--api-key", None, self.api_key_file.as_deref())?,
+            admin_token: token.as_deref().map(single_token).transpose()?,
+            ..Context::default()
+        })
+    }
+}
+
+/// Replaces the fields of `context` that `given` has, and checks the result.
+fn merge(context: &mut Context, given: Context) -> Result<(), Failure> {
+    if !given.urls.is_empty() {
+        context.urls = given.urls;
+    }
+    context.ca = given.ca.or(context.ca.take());
+    context.api_key = given.api_key.or(context.api_key.take());
+    context.admin_token = given.admin_token.or(context.admin_token.take());
+    if let Some(pem) = &context.ca {
+        tls_config(Trust::Pem(pem.as_bytes())).map_err(to_failure)?;
+        // `context ca` and `context export` hand this text to others.
+        if pem.contains("PRIVATE KEY-----") {
+            return Err(Failure::usage("the CA file contains a private key")
+                .hint("use a file that has only the CA certificates"));
+        }
+    }
+    known_cluster::recorded(context)?;
+    match &context.api_key {
+        Some(key) => Client::new(&context.urls, key),
+        None => Client::without_key(&context.urls),
+    }
+    .map(drop)
+    .map_err(to_failure)
+}
+
+pub(super) fn add(args: &Add) -> Result<(), Failure> {
+    let exported = args.from.as_deref().map(read_export).transpose()?;
+    let mut context = exported.unwrap_or_default();
+    merge(&mut context, args.fields.read()?)?;
+    Contexts::update(|contexts| contexts.add(&args.name, context))?;
+    report_current(Some(&args.name));
+    Ok(())
+}
+
+fn read_export(file: &Path) -> Result<Context, Failure> {
+    let read = || {
+        let source: Box<dyn std::io::Read> = if file == Path::new("-") {
+            Box::new(std::io::stdin())
+        } else {
+            Box::new(std::fs::File::open(file)?)
+        };
+        std::io::read_to_string(source.take(EXPORT_BYTES_MAX))
+    };
+    let hint = "--from expects the output of `evermind context export`";
+    let file = file.display().to_string();
+    let text = read()
+        .map_err(|error| Failure::usage(format!("cannot read {file}: {error}")).hint(hint))?;
+    contexts::from_toml(&text, &file).map_err(|failure| failure.hint(hint))
+}
+
+pub(super) fn set(name: &str, change: &Change) -> Result<(), Failure> {
+    let given = change.fields.read()?;
+    if given == Context::default() && !change.forget_cluster {
+        return Err(Failure::usage("nothing to change")
+            .hint("`evermind context set --help` lists the flags"));
+    }
+    Contexts::update(|contexts| {
+        let context = contexts.get_mut(name)?;
+        if change.forget_cluster {
+            context.cluster = None;
+        }
+        merge(context, given)
+    })?;
+    say!("changed the context `{name}`");
+    Ok(())
+}
+
+pub(super) fn select(name: Option<&str>) -> Result<(), Failure> {
+    Contexts::update(|contexts| {
+        name.map(|name| contexts.get(name)).transpose()?;
+        contexts.current = name.map(str::to_owned);
+        Ok(())
+    })?;
+    report_current(name);
+    Ok(())
+}
+
+pub(super) fn remove(name: &str, force: bool) -> Result<(), Failure> {
+    Contexts::update(|contexts| {
+        if contexts.get(name)?.admin_token.is_some() && !force {
+            return Err(Failure::new(format!(
+                "the context `{name}` holds an admin token, which may be the only copy"
+            ))
+            .hint(format!(
+                "save it with `evermind context export {name} --admin` if you need it, then add --force"
+            )));
+        }
+        contexts.by_name.remove(name);
+        contexts.current.take_if(|current| current == name);
+        Ok(())
+    })?;
+    say!("removed the context `{name}`");
+    Ok(())
+}
+
+fn report_current(name: Option<&str>) {
+    match name {
+        Some(name) => say!("the current context is `{name}`"),
+        None => say!("there is no current context: commands use a running `evermind dev`"),
+    }
+    for variable in [URL_VARIABLE, CONTEXT_VARIABLE] {
+        if std::env::var_os(variable).is_some() {
+            say!("warning: {variable} is set, and overrides the current context");
+        }
+    }
+}
