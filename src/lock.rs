@@ -78,13 +78,11 @@ enum Command {
     },
     /// Show a held lock
     Show {
-        /// Name of the lock
-        key: String,
         /// Allow a stale read from the node's local state
-        #[arg(long)]
+        #[arg(long, conflicts_with = "identity")]
         stale: bool,
         #[command(flatten)]
-        common: ClientArgs,
+        target: admin::Target,
     },
     /// List held locks
     List {
@@ -101,7 +99,7 @@ enum Command {
         #[arg(long)]
         stale: bool,
         #[command(flatten)]
-        common: ClientArgs,
+        scope: admin::Scope,
     },
     /// List the clients waiting for a lock
     Waiters(admin::Waiters),
@@ -115,12 +113,15 @@ enum Command {
     Watch(watch::Args),
     Run(run::Args),
     /// Internal to `lock run`: terminates the command when the lock is lost
+    #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Watchdog,
     /// Internal to `lock run`: replaces itself with the command
+    #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Exec(run::exec::Args),
     /// Internal to `lock run`: detects signals to the whole process group
+    #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Canary,
 }
@@ -219,18 +220,23 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
         Command::Run(args) => return single_threaded()?.block_on(run::run(args)),
         Command::Watch(args) => return single_threaded()?.block_on(watch::run(args)),
+        #[cfg(target_os = "linux")]
         Command::Watchdog => return run::watchdog::run(),
+        #[cfg(target_os = "linux")]
         Command::Exec(args) => return run::exec::run(args),
+        #[cfg(target_os = "linux")]
         Command::Canary => return run::watchdog::run_canary(),
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }
-        | Command::Release { common, .. }
-        | Command::Show { common, .. }
-        | Command::List { common, .. } => (common.connection.client()?, common.json),
-        Command::Waiters(args) => (args.target.client()?, args.target.json),
-        Command::Break(args) => (args.target.client()?, args.target.json),
-        Command::Evict(args) => (args.target.client()?, args.target.json),
-        Command::Limit(args) => (args.target.client()?, args.target.json),
+        | Command::Release { common, .. } => (common.connection.client()?, common.json),
+        Command::List { scope, .. } => (scope.client()?, scope.json),
+        Command::Show { target, .. }
+        | Command::Waiters(admin::Waiters { target, .. })
+        | Command::Break(admin::Break { target, .. })
+        | Command::Evict(admin::Evict { target, .. })
+        | Command::Limit(admin::Limit { target, .. }) => {
+            (target.scope.client()?, target.scope.json)
+        }
     };
     let client = client.fail_fast();
     let outcome = single_threaded()?.block_on(execute(&client, &args.command));
@@ -281,8 +287,13 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             });
             (response.body, format!("released {key}\n{closed}"))
         }
-        Command::Show { key, stale, .. } => {
-            let lock = client.show(key, *stale);
+        Command::Show { target, stale } => {
+            let lock = async {
+                match target.scope.identity {
+                    Some(_) => client.lock_of(target.lock()).await,
+                    None => client.show(&target.key, *stale).await,
+                }
+            };
             let response = progress::wait_for(client, NO_RESPONSE_YET, lock).await?;
             (response.body, show::one(&response.value))
         }
@@ -291,9 +302,10 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             cursor,
             limit,
             stale,
-            ..
+            scope,
         } => {
-            let page = client.list(prefix, cursor.as_deref(), *limit, *stale);
+            let identity = scope.identity.as_deref();
+            let page = client.list_of(identity, prefix, cursor.as_deref(), *limit, *stale);
             let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
             if let Some(cursor) = &response.value.cursor {
                 let cursor = shlex::try_quote(cursor).unwrap_or_default();
@@ -305,13 +317,11 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         Command::Break(args) => return admin::break_lock(client, args).await,
         Command::Evict(args) => return admin::evict(client, args).await,
         Command::Limit(args) => return admin::set_limit(client, args).await,
-        Command::Run(_)
-        | Command::Watch(_)
-        | Command::Watchdog
-        | Command::Exec(_)
-        | Command::Canary => {
+        Command::Run(_) | Command::Watch(_) => {
             unreachable!("`lock::run` dispatches these subcommands earlier")
         }
+        #[cfg(target_os = "linux")]
+        Command::Watchdog | Command::Exec(_) | Command::Canary => unreachable!("internal commands"),
     };
     Ok(Output { json, text })
 }

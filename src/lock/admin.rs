@@ -15,10 +15,17 @@ use crate::cli::table;
 #[derive(Debug, clap::Args)]
 pub(super) struct Target {
     /// Name of the lock
-    key: String,
+    pub(super) key: String,
+    #[command(flatten)]
+    pub(super) scope: Scope,
+}
+
+/// The identity whose locks a command reads or changes, and the credentials to use.
+#[derive(Debug, clap::Args)]
+pub(super) struct Scope {
     /// Identity (namespace) of the lock; authenticates with the admin token instead of an API key
     #[arg(long, value_name = "ID")]
-    identity: Option<String>,
+    pub(super) identity: Option<String>,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -28,17 +35,19 @@ pub(super) struct Target {
     pub(super) json: bool,
 }
 
-impl Target {
+impl Scope {
     pub(super) fn client(&self) -> Result<Client, Failure> {
         match self.identity {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
         }
     }
+}
 
-    fn lock(&self) -> LockOf<'_> {
+impl Target {
+    pub(super) fn lock(&self) -> LockOf<'_> {
         LockOf {
-            identity: self.identity.as_deref(),
+            identity: self.scope.identity.as_deref(),
             key: &self.key,
         }
     }
