@@ -1,15 +1,18 @@
-//! `evermind dev`: starts a three-node cluster on this machine.
+//! `evermind dev`: starts a cluster on this machine.
 
 mod announce;
 mod directory;
 mod licence;
 mod node;
+mod ports;
 mod ready;
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use evermind_api::Origin;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
@@ -22,7 +25,10 @@ use tokio::task::JoinSet;
 use self::announce::Credentials;
 use self::directory::Directory;
 use self::node::{Node, NodeExit, Stop};
+use self::ports::Ports;
+use crate::cli::contexts::{Context, Contexts};
 use crate::cli::output;
+use crate::cli::running_dev::{self, Registration, RunningDev};
 
 /// Time to wait for the nodes to exit after SIGTERM. A node needs at most 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,13 +37,24 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Run a three-node cluster on this machine, for development
 ///
 /// The nodes are separate processes that listen on loopback, so you can kill one and watch the
-/// failover. Ctrl-C stops all three.
+/// failover. Ctrl-C or SIGTERM stops them. While there is no current context, your other commands
+/// find this cluster and its credentials by themselves.
+///
+/// For a test fixture, run `evermind dev --port 0 --nodes 1 --json` and read one line from stdout.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Base port: clients connect to base+1 to base+3, peers to base+11 to base+13
-    #[arg(long, default_value_t = 7600, value_parser = clap::value_parser!(u16).range(1..=65_522))]
+    /// Base port: clients connect to base+1 to base+3, peers to base+11 to base+13; 0 selects
+    /// free ports
+    #[arg(long, default_value_t = 7600, value_parser = clap::value_parser!(u16).range(0..=65_522))]
     port: u16,
+    /// Number of nodes
+    #[arg(long, value_name = "N", default_value = "3")]
+    #[arg(value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|count| count.parse::<u16>()))]
+    nodes: u16,
+    /// IP address on which the nodes listen for clients; in a container, use 0.0.0.0
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    host: IpAddr,
     /// Persistent data directory, reused on the next start. Each start creates a new API key and
     /// admin token; earlier API keys stay valid [default: a temporary directory]
     #[arg(long, value_name = "DIR", verbatim_doc_comment)]
@@ -58,21 +75,25 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    node::check_ports(args.port)?;
+    let ports = Ports::claim(args.host, args.port, args.nodes)?;
     let mut directory = Directory::open(args.data_dir.as_deref())?;
+    directory.check_node_count(args.nodes)?;
     if args.tls {
-        directory.use_tls(node::COUNT)?;
+        directory.use_tls(args.nodes, node::reachable(args.host))?;
+    } else if !args.host.is_loopback() {
+        say!("warning: other machines can connect without TLS; --tls enables it");
     }
     let key = directory.write_new_key()?;
     let token = directory.write_new_admin_token()?;
     directory.write_new_cluster_secret()?;
-    let outcome = single_threaded()?.block_on(run_cluster(args, &directory, key, token));
+    let outcome = single_threaded()?.block_on(run_cluster(args, &ports, &directory, key, token));
     directory.close();
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
 async fn run_cluster(
     args: &Args,
+    ports: &Ports,
     directory: &Directory,
     api_key: String,
     admin_token: String,
@@ -90,15 +111,13 @@ async fn run_cluster(
         }
     };
 
-    say!(
-        "starting three nodes, data in {}",
-        directory.path().display()
-    );
+    let count = announce::count(args.nodes.into());
+    say!("starting {count}, data in {}", directory.path().display());
     let (stop, stopped) = watch::channel(Stop::None);
     let mut nodes = Vec::new();
     let mut running = JoinSet::new();
-    for id in 1..=node::COUNT {
-        let node = Node::new(id, args.port, args.rate_limit, &args.cors_origin, directory)?;
+    for id in 1..=args.nodes {
+        let node = Node::new(id, ports, args.rate_limit, &args.cors_origin, directory)?;
         let (pid, exit) = node.start(stopped.clone())?;
         running.spawn(exit);
         nodes.push((node, pid));
@@ -132,13 +151,45 @@ async fn run_cluster(
         } else {
             announce::text(&nodes, &credentials, directory)
         };
-        output::write(&text)
+        let registration = register(&nodes, credentials, directory)?;
+        output::write(&text).map(|()| registration)
     });
     if outcome.is_ok() {
         report_exits(&mut running, &nodes, &mut stop_signal).await;
     }
+    let outcome = outcome.map(drop);
     stop_nodes(&stop, &mut running, stop_signal).await;
     outcome
+}
+
+/// Lets this user's other commands find the cluster, or warns that they will not.
+fn register(
+    nodes: &[(Node, u32)],
+    credentials: Credentials,
+    directory: &Directory,
+) -> Result<Option<Registration>, Failure> {
+    let context = Context {
+        urls: nodes.iter().map(|(node, _)| node.http.clone()).collect(),
+        ca: directory.ca()?,
+        api_key: Some(credentials.api_key),
+        admin_token: Some(credentials.admin_token),
+        ..Context::default()
+    };
+    if let Some(name) = Contexts::load().ok().and_then(|contexts| contexts.current) {
+        say!("warning: commands use the current context `{name}`, not this cluster");
+        let url = &context.urls[0];
+        say!("hint: add --url {url}, or run `evermind context use --none`");
+    }
+    let dev = RunningDev {
+        context,
+        licence_key: credentials.licence_key,
+    };
+    let registration = dev.register().inspect_err(|error| {
+        let directory = running_dev::directory();
+        let directory = directory.display();
+        say!("warning: commands will not find this cluster: cannot use {directory}: {error}");
+    });
+    Ok(registration.ok())
 }
 
 /// Prints a message for each node that exits, until SIGINT, SIGTERM or SIGHUP arrives.

@@ -65,6 +65,14 @@ pub(super) fn json(
     Ok(format!("{line}\n"))
 }
 
+pub(super) fn count(nodes: usize) -> &'static str {
+    if nodes == 1 {
+        "one node"
+    } else {
+        "three nodes"
+    }
+}
+
 fn ca_file(directory: &Directory) -> Option<&str> {
     directory.ca_file()?.to_str()
 }
@@ -84,7 +92,8 @@ pub(super) fn text(
         writeln!(text, "{words}").expect("writing to a string cannot fail");
     };
     line(format_args!(
-        "Evermind is running three nodes on this machine. Press Ctrl-C to stop them.\n"
+        "Evermind is running {} on this machine. Press Ctrl-C to stop.\n",
+        count(nodes.len())
     ));
     line(format_args!("API key      {}", credentials.api_key));
     line(format_args!("licence key  {}", credentials.licence_key));
@@ -106,38 +115,34 @@ pub(super) fn text(
         curl(&nodes[0].0, &credentials.api_key, directory)
     ));
     line(format_args!(
-        "\nCreate another API key, list the licences with their usage, and watch the cluster:\n"
+        "\nList the locks, create another API key, and watch the cluster:\n"
     ));
-    for tool in tools(nodes, credentials, directory) {
-        line(format_args!("  {tool}"));
+    let program = shell_line(&nodes[0].0.command[..1]);
+    for words in ["lock list", "keys create", "top"] {
+        line(format_args!("  {program} {words}"));
     }
-    line(format_args!(
-        "\nTo test a failover, run kill -9 PID: the other nodes keep serving, and the restart command is printed here."
-    ));
+    line(format_args!("\nSet the variables for an application:\n"));
+    line(format_args!("  {}", export(nodes, credentials, directory)));
+    if nodes.len() > 1 {
+        line(format_args!(
+            "\nTo test a failover, run kill -9 PID: the other nodes keep serving, and the restart command is printed here."
+        ));
+    }
     text
 }
 
-/// Returns example commands. They use environment variables, which keeps them short and keeps the
-/// credentials out of the process list.
-fn tools(nodes: &[(Node, u32)], credentials: &Credentials, directory: &Directory) -> [String; 4] {
-    let (node, _) = &nodes[0];
-    let program = shell_line(&node.command[..1]);
+fn export(nodes: &[(Node, u32)], credentials: &Credentials, directory: &Directory) -> String {
     let urls: Vec<&str> = nodes.iter().map(|(node, _)| node.http.as_str()).collect();
     let ca = ca_file(directory).map(|file| shell_line(&[format!("EVERMIND_CA_FILE={file}")]));
-    [
-        format!(
-            "export EVERMIND_BASE_URL={} EVERMIND_API_KEY={} EVERMIND_LICENCE_KEY={} EVERMIND_ADMIN_TOKEN={}{}{}",
-            urls.join(","),
-            credentials.api_key,
-            credentials.licence_key,
-            credentials.admin_token,
-            if ca.is_some() { " " } else { "" },
-            ca.unwrap_or_default()
-        ),
-        format!("{program} keys create"),
-        format!("{program} licences list"),
-        format!("{program} top"),
-    ]
+    format!(
+        "export EVERMIND_BASE_URL={} EVERMIND_API_KEY={} EVERMIND_LICENCE_KEY={} EVERMIND_ADMIN_TOKEN={}{}{}",
+        urls.join(","),
+        credentials.api_key,
+        credentials.licence_key,
+        credentials.admin_token,
+        if ca.is_some() { " " } else { "" },
+        ca.unwrap_or_default()
+    )
 }
 
 fn curl(node: &Node, key: &str, directory: &Directory) -> String {
@@ -162,6 +167,7 @@ fn curl(node: &Node, key: &str, directory: &Directory) -> String {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
+    use crate::dev::ports::Ports;
 
     fn credentials() -> Credentials {
         Credentials {
@@ -172,10 +178,11 @@ mod tests {
     }
 
     fn nodes(directory: &Directory) -> Vec<(Node, u32)> {
+        let ports = Ports::above([127, 0, 0, 1].into(), 7600, 3);
         (1..=3)
             .map(|id| {
                 (
-                    Node::new(id, 7600, None, &[], directory).unwrap(),
+                    Node::new(id, &ports, None, &[], directory).unwrap(),
                     100 + u32::from(id),
                 )
             })

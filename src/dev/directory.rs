@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::cli::client_error::to_failure;
 
-/// The data directories of three nodes, their logs, and the files with credentials.
+/// The data directories of the nodes, their logs, and the files with credentials.
 pub(super) struct Directory {
     path: PathBuf,
     /// The temporary directory, which is deleted on exit. `None` with `--data-dir`.
@@ -87,6 +88,19 @@ impl Directory {
         (1..=3).filter(is_running).collect()
     }
 
+    /// Fails if the directory holds a cluster of another size, which would never become ready.
+    pub(super) fn check_node_count(&self, nodes: u16) -> Result<(), Failure> {
+        let exists = |id: &u16| self.path.join(format!("node-{id}")).exists();
+        match (1..=3).rev().find(exists) {
+            Some(last) if (last == 1) != (nodes == 1) => Err(Failure::usage(format!(
+                "the cluster in {} was not created with --nodes {nodes}",
+                self.path.display()
+            ))
+            .hint("use the same --nodes as before, or another --data-dir")),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -111,7 +125,7 @@ impl Directory {
     }
 
     /// Creates a certificate for each node. First creates the CA, if it does not exist.
-    pub(super) fn use_tls(&mut self, nodes: u16) -> Result<(), Failure> {
+    pub(super) fn use_tls(&mut self, nodes: u16, host: IpAddr) -> Result<(), Failure> {
         let dir = self.path.join("tls");
         let authority = if dir.join(FILES[0]).exists() {
             Authority::open(&dir)?
@@ -119,7 +133,7 @@ impl Directory {
             Authority::create(&dir, "dev")?
         };
         for node in 1..=nodes {
-            authority.sign(node.into(), &[])?;
+            authority.sign(node.into(), &[host.to_string()])?;
         }
         self.ca_file = Some(dir.join(FILES[0]));
         Ok(())
@@ -129,15 +143,22 @@ impl Directory {
         self.ca_file.as_deref()
     }
 
-    pub(super) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
-        let Some(file) = &self.ca_file else {
-            return Ok(client);
+    /// Returns the CA certificate as PEM, if the nodes use TLS.
+    pub(super) fn ca(&self) -> Result<Option<String>, Failure> {
+        let read = |file: &Path| {
+            fs::read_to_string(file).map_err(|error| {
+                Failure::new(format!("cannot read {}: {error}", file.display()))
+                    .hint("do not change the directory while the cluster runs")
+            })
         };
-        let pem = fs::read(file).map_err(|error| {
-            Failure::new(format!("cannot read {}: {error}", file.display()))
-                .hint("do not change the directory while the cluster runs")
-        })?;
-        client.with_ca(&pem).map_err(to_failure)
+        self.ca_file().map(read).transpose()
+    }
+
+    pub(super) fn trusted_by(&self, client: Client) -> Result<Client, Failure> {
+        match self.ca()? {
+            Some(pem) => client.with_ca(pem.as_bytes()).map_err(to_failure),
+            None => Ok(client),
+        }
     }
 
     fn licence_key_file(&self) -> PathBuf {

@@ -1,7 +1,7 @@
 //! One node of the development cluster, which runs in a child process.
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -16,9 +16,8 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use super::directory::Directory;
+use super::ports::Ports;
 
-pub(super) const COUNT: u16 = 3;
-const PEER_OFFSET: u16 = 10;
 const LOG_TAIL_LINES: usize = 25;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +50,7 @@ pub(super) struct NodeExit {
 impl Node {
     pub(super) fn new(
         id: u16,
-        port: u16,
+        ports: &Ports,
         rate_limit: Option<RateLimit>,
         cors_origins: &[Origin],
         directory: &Directory,
@@ -62,11 +61,11 @@ impl Node {
             ))
             .hint("/proc must be mounted")
         })?;
-        let listen = format!("127.0.0.1:{}", port + id);
-        let peer = peer_address(port, id);
+        let listen = ports.clients[usize::from(id - 1)];
+        let peer = ports.peers[usize::from(id - 1)].to_string();
         let data_dir = directory.path().join(format!("node-{id}"));
-        let initial_cluster: Vec<String> = (1..=COUNT)
-            .map(|id| format!("{id}={}", peer_address(port, id)))
+        let initial_cluster: Vec<String> = (ports.peers.iter().zip(1..))
+            .map(|(peer, id)| format!("{id}={peer}"))
             .collect();
         let mut command = vec![
             text(&program)?,
@@ -76,7 +75,7 @@ impl Node {
             "--data-dir".to_owned(),
             text(&data_dir)?,
             "--listen".to_owned(),
-            listen.clone(),
+            listen.to_string(),
             "--peer-listen".to_owned(),
             peer.clone(),
             "--initial-cluster".to_owned(),
@@ -99,6 +98,8 @@ impl Node {
             ] {
                 command.extend([flag.to_owned(), text(&file)?]);
             }
+        } else if !listen.ip().is_loopback() {
+            command.push("--insecure-http".to_owned());
         }
         if id == 1 {
             command.push("--found".to_owned());
@@ -110,9 +111,10 @@ impl Node {
             command.extend(["--cors-origin".to_owned(), origin.to_string()]);
         }
         let log = directory.path().join(format!("node-{id}.log"));
+        let address = SocketAddr::new(reachable(listen.ip()), listen.port());
         Ok(Self {
             id,
-            http: format!("{scheme}://{listen}"),
+            http: format!("{scheme}://{address}"),
             peer,
             data_dir,
             log,
@@ -241,25 +243,13 @@ async fn next_request(stop: &mut watch::Receiver<Stop>) -> Stop {
     }
 }
 
-/// Fails if a port that the nodes need is in use. Without this check, the error would appear only
-/// in the nodes' logs.
-pub(super) fn check_ports(port: u16) -> Result<(), Failure> {
-    let ports = (1..=COUNT).flat_map(|id| [port + id, port + PEER_OFFSET + id]);
-    for taken in ports {
-        if let Err(error) = TcpListener::bind(("127.0.0.1", taken)) {
-            let other = if port < 65_000 { port + 100 } else { 7_600 };
-            return Err(
-                Failure::new(format!("cannot use port {taken} on 127.0.0.1: {error}")).hint(
-                    format!("use another base port: evermind dev --port {other}"),
-                ),
-            );
-        }
+/// Returns the address at which this machine reaches a node that listens on `host`.
+pub(super) fn reachable(host: IpAddr) -> IpAddr {
+    match host {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        host => host,
     }
-    Ok(())
-}
-
-fn peer_address(port: u16, id: u16) -> String {
-    format!("127.0.0.1:{}", port + PEER_OFFSET + id)
 }
 
 /// Formats a command so that a POSIX shell splits it into the same words.
@@ -283,7 +273,7 @@ mod tests {
         let directory = Directory::open(None).unwrap();
         let node = Node::new(
             2,
-            7600,
+            &Ports::above(Ipv4Addr::LOCALHOST.into(), 7600, 3),
             "100/s".parse().ok(),
             &["*".parse().unwrap()],
             &directory,
@@ -304,16 +294,14 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_reported_with_a_hint() {
-        // The base port is chosen so that node 1 would use this port.
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = taken.local_addr().unwrap().port();
-        let failure = check_ports(port - 1).unwrap_err();
-        assert!(
-            failure.message.contains(&format!("port {port} ")),
-            "{}",
-            failure.message
-        );
-        assert!(failure.hint.unwrap().contains("evermind dev --port "));
+    fn only_clients_are_accepted_on_all_interfaces() {
+        let directory = Directory::open(None).unwrap();
+        let ports = Ports::above(Ipv4Addr::UNSPECIFIED.into(), 7600, 1);
+        let node = Node::new(1, &ports, None, &[], &directory).unwrap();
+        assert_eq!(node.http, "http://127.0.0.1:7601");
+        let line = shell_line(&node.command);
+        let listeners = "--listen 0.0.0.0:7601 --peer-listen 127.0.0.1:7611 ";
+        assert!(line.contains(listeners) && line.contains("--insecure-http"));
+        directory.close();
     }
 }

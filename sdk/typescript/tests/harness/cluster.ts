@@ -4,7 +4,6 @@ import { createInterface } from 'node:readline';
 import { Evermind, type EvermindOptions } from '@evermind-sh/sdk';
 
 import { binary } from './binary.ts';
-import { devPort } from './ports.ts';
 import { until } from './until.ts';
 
 /** The output of `evermind dev --json`. */
@@ -30,27 +29,24 @@ export class Cluster {
 
   /** Starts a cluster with additional flags for `evermind dev`. */
   static async start(...flags: string[]): Promise<Cluster> {
-    for (let attempt = 1; ; attempt++) {
-      const port = await devPort();
-      const dev = spawn(binary(), ['dev', '--json', '--port', String(port), ...flags], {
-        stdio: ['ignore', 'pipe', 'pipe'],
-      });
-      let stderr = '';
-      dev.stderr.setEncoding('utf8').on('data', (text: string) => (stderr += text));
-      const gone = new Promise<void>((resolve) =>
-        dev.once('exit', () => {
-          resolve();
-        }),
-      );
-      const line = await Promise.race([
-        new Promise<string>((resolve) => createInterface(dev.stdout).once('line', resolve)),
-        gone.then(() => undefined),
-      ]);
-      if (line !== undefined) return new Cluster(dev, gone, JSON.parse(line) as Announcement);
-      // Another test may have taken a port meanwhile.
-      if (attempt === 3 || !stderr.includes('cannot use port'))
-        throw new Error(`evermind dev did not start:\n${stderr}`);
-    }
+    const dev = spawn(binary(), ['dev', '--json', '--port', '0', ...flags], {
+      // The user's commands must not find this cluster, and it must not read the user's contexts.
+      env: { ...process.env, XDG_CONFIG_HOME: '/dev/null', XDG_RUNTIME_DIR: '/dev/null' },
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
+    let stderr = '';
+    dev.stderr.setEncoding('utf8').on('data', (text: string) => (stderr += text));
+    const gone = new Promise<void>((resolve) =>
+      dev.once('exit', () => {
+        resolve();
+      }),
+    );
+    const line = await Promise.race([
+      new Promise<string>((resolve) => createInterface(dev.stdout).once('line', resolve)),
+      gone.then(() => undefined),
+    ]);
+    if (line === undefined) throw new Error(`evermind dev did not start:\n${stderr}`);
+    return new Cluster(dev, gone, JSON.parse(line) as Announcement);
   }
 
   get endpoints(): readonly string[] {
