@@ -113,6 +113,7 @@ documented_routes! {
     "/admin/cluster/tokens" => post(members::token);
     "/admin/cluster/members/{id}" => put(members::change);
     "/admin/cluster/leader" => post(members::lead);
+    "/admin/cluster/hold-off" => delete(backup::end_hold_off);
     "/admin/cluster/level" => post(members::raise_level);
     "/readyz" => get(read::readyz);
 }
@@ -122,6 +123,7 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
         .at("/metrics", get(metrics::show::<B>))
         .at("/livez", get(read::livez))
         .at("/openapi.json", get(pages::document))
+        .at("/", get(pages::root))
         .at("/console", get(pages::redirect))
         .at("/console/", get(pages::page))
         .at(

@@ -19,6 +19,16 @@ pub(crate) async fn document() -> Response<Body> {
     ok(Body::from(DOCUMENT))
 }
 
+/// Leads to the console. The redirect is temporary, because a browser would keep a permanent one
+/// for the next program on this port.
+pub(crate) async fn root() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::FOUND;
+    let console = HeaderValue::from_static("console/");
+    response.headers_mut().insert(LOCATION, console);
+    response
+}
+
 /// Adds the trailing slash to `/docs` or `/console`, because their pages use relative links.
 pub(crate) async fn redirect(request: Request<Body>) -> Response<Body> {
     let name = request.uri().path().trim_start_matches('/');

@@ -15,6 +15,16 @@ async fn the_document_needs_no_key() {
 }
 
 #[tokio::test]
+async fn the_root_leads_to_the_console() {
+    let server = Server::start(Answer::Grant).await;
+    let moved = server.anonymous("GET", "/").await;
+    assert_eq!(
+        (moved.status, moved.header("location")),
+        (302, Some("console/"))
+    );
+}
+
+#[tokio::test]
 async fn the_page_loads_only_files_of_this_server() {
     let server = Server::start(Answer::Grant).await;
     let get = async |path: &str| server.anonymous("GET", path).await;

@@ -12,7 +12,8 @@ use crate::support::server::{ADMIN_TOKEN, Server};
 
 /// The routes that the document omits: the static pages, the console login, and `/metrics` (see
 /// docs/metrics.md).
-const ABOUT: [&str; 9] = [
+const ABOUT: [&str; 10] = [
+    "/",
     "/console",
     "/console/",
     "/console/session",

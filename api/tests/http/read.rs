@@ -154,6 +154,7 @@ async fn the_cluster() {
             }],
             "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
             "timing": "lan", "holdOffMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
+            "backups": {"intervalMs": 0, "ageMs": null, "failing": false},
         })
     );
 }
@@ -202,7 +203,7 @@ async fn the_outcome_of_a_read_is_never_unknown() {
 async fn unknown_paths_and_methods_are_problems() {
     let server = Server::start(Answer::Grant).await;
     for (method, path, allow) in [
-        ("GET", "/", None),
+        ("GET", "/v1", None),
         ("GET", "/v1/locks/", None),
         ("GET", "/v1/locks/a/b", None),
         ("POST", "/lock/acquire/", None),
