@@ -1,8 +1,10 @@
 //! `evermind doctor`: diagnoses an unhealthy cluster or node, and suggests fixes.
 
+mod backups;
 mod cluster;
 mod finding;
 mod machine;
+mod majority;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -13,21 +15,21 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 
 use self::finding::{Finding, Severity};
-use crate::cli::connection::Connection;
 use crate::cli::output;
+use crate::cli::status_connection::StatusConnection;
 
 /// Diagnose cluster and node problems, and suggest fixes
 ///
-/// Queries every node in --url and compares the responses. On a node's machine, --data-dir also
-/// checks the disk and resource limits, and --tls-cert checks the certificate. The only change made
-/// is a small temporary file in --data-dir.
+/// Queries every node with the admin token or an API key, and compares the responses. On a node's
+/// machine, --data-dir also checks the disk and resource limits, and --tls-cert checks the
+/// certificate. The only change made is a small temporary file in --data-dir.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes (as for Nagios plugins):\n  0  all checks passed\n  1  warnings\n  2  errors, or invalid arguments"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
-    connection: Connection,
+    connection: StatusConnection,
     /// Data directory of the node on this machine
     #[arg(long, env = "EVERMIND_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,

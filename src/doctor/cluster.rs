@@ -10,36 +10,38 @@ use evermind_process::exit::Failure;
 use futures_util::future::join_all;
 
 use super::finding::Finding;
+use super::majority;
 use crate::admin::cluster::mixture;
-use crate::admin::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use crate::admin::cluster::status::hold_off;
 use crate::admin::cluster::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
-use crate::cli::connection::Connection;
+use crate::cli::status_connection::StatusConnection;
 
 /// The clock skew that triggers a warning. A smaller difference may be a measurement error, caused
 /// by network latency and by timestamps that have a resolution of 1 s.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
 /// Checks the cluster. If this machine runs a node (`is_node`), also resolves the peer addresses.
-pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding> {
-    let client = match connection.client_of_all() {
+pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<Finding> {
+    let (client, is_operator) = match connection.client_of_all() {
         Ok(client) => client,
         Err(failure) => return vec![of_failure("connection", failure)],
     };
-    let views = query_all(&client, false).await;
+    let views = query_all(&client, is_operator).await;
     // The other checks would mix data from two clusters.
     if let Some(failure) = views::mixed(&views) {
         return vec![of_failure("cluster", failure)];
     }
     let mut findings = Vec::new();
-    findings.extend(quorum(&views));
+    findings.extend(older_cluster(&client, &views));
+    findings.extend(majority::check(&views));
     findings.extend(views::stalled(&views).into_iter().map(|message| {
         let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
         Finding::error("disk", message, hint)
     }));
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
+    findings.extend(super::backups::check(known.clone()));
     if let Some(finding) = mixture::timings(known.clone()) {
         findings.push(Finding::warning(
             "timing",
@@ -52,7 +54,9 @@ pub(super) async fn check(connection: &Connection, is_node: bool) -> Vec<Finding
         findings.push(names(newest, is_node).await);
     }
     findings.extend(clocks(&client).await);
-    let mut silent: Vec<_> = views.into_iter().filter_map(silent).collect();
+    let mut silent: Vec<_> = (views.into_iter())
+        .filter_map(|view| silent(view, is_operator))
+        .collect();
     silent.dedup_by(|one, other| one.message == other.message);
     findings.extend(silent);
     findings
@@ -64,7 +68,7 @@ fn of_failure(check: &'static str, failure: Failure) -> Finding {
 }
 
 /// Returns a finding for a node whose query failed.
-fn silent((endpoint, view): View) -> Option<Finding> {
+fn silent((endpoint, view): View, is_operator: bool) -> Option<Finding> {
     let error = view.err()?;
     let text = error.to_string();
     if let Error::Refused(problem) = &error
@@ -73,17 +77,28 @@ fn silent((endpoint, view): View) -> Option<Finding> {
             Code::Unauthorized | Code::LicenceInactive | Code::Forbidden
         )
     {
+        if is_operator {
+            return Some(of_failure("admin token", to_failure(error)));
+        }
         return Some(Finding::error(
             "API key",
             text,
-            "create a key with `evermind keys create`, and pass it in --api-key-file or EVERMIND_API_KEY",
+            "use the admin token; or create a key with `evermind keys create`, and pass it in --api-key-file or EVERMIND_API_KEY",
         ));
+    }
+    if let Error::Refused(problem) = &error {
+        let message = format!("{endpoint}: {}", problem.message);
+        let hint = match problem.code {
+            Code::NoCluster => "the node has no data, and waits for a cluster; if it should have data, check that its disk is mounted".to_owned(),
+            _ => to_failure(error).hint.unwrap_or_default(),
+        };
+        return Some(Finding::warning("node", message, hint));
     }
     if error.connect_error() == Some(ConnectError::CertificateExpired) {
         return Some(Finding::error(
             "certificate",
             format!("the certificate of {endpoint} has expired"),
-            "run `evermind tls sign --dir DIR --node ID=HOST` and replace the files on that node; it reloads them without a restart",
+            "check the clocks; with your own CA, replace the files of --tls-cert and --tls-key on that node, which reloads them without a restart",
         ));
     }
     let is_down = matches!(error, Error::Unreachable { .. })
@@ -100,44 +115,25 @@ fn silent((endpoint, view): View) -> Option<Finding> {
     ))
 }
 
-fn quorum(views: &[View]) -> Option<Finding> {
-    const CHECK: &str = "majority";
-    const START: &str = "start the nodes and check the network between them; `evermind cluster` shows each node's status";
-    let refused = views
-        .iter()
-        .filter(|(_, view)| matches!(view, Err(Error::Refused(_))));
-    let refused = refused.count();
-    if views.iter().all(|(_, view)| view.is_err()) {
-        // Nodes that reject the API key may be healthy.
-        let finding = "no node is reachable from this machine";
-        return (refused == 0).then(|| Finding::error(CHECK, finding, START));
-    }
-    let Some(quorum) = Quorum::of(views).filter(|quorum| refused == 0 || quorum.missing.is_empty())
-    else {
-        let hint = format!("{LIST_ALL}, and use an API key that all nodes accept");
-        return Some(Finding::warning(CHECK, UNKNOWN, hint));
-    };
-    let finding = format!("{quorum}, {} are required", quorum.majority);
-    let missing = quorum.missing.iter().map(|id| format!("node {id}"));
-    let missing: Vec<_> = missing.collect();
-    let start = format!(
-        "start {}, or check its connection to the other nodes",
-        missing.join(" and ")
-    );
-    Some(if quorum.agree < quorum.majority {
-        Finding::error(CHECK, finding + ": no locks can be granted", start)
-    } else if !missing.is_empty() {
-        Finding::warning(CHECK, finding, start)
-    } else {
-        Finding::ok(CHECK, finding)
-    })
+/// Fails the check if the nodes belong to an older cluster than the context records.
+fn older_cluster(client: &Client, views: &[View]) -> Option<Finding> {
+    let expected = format!("{:08x}", client.cluster_identity()?.id);
+    let mut found = views::known(views).map(|info| &info.cluster_id);
+    let found = found.find(|id| !id.is_empty() && **id != expected)?;
+    Some(Finding::error(
+        "cluster",
+        format!(
+            "the nodes belong to the cluster {found}, but the context records the newer cluster {expected}"
+        ),
+        "stop these nodes if their cluster was restored or replaced; otherwise run `evermind context set --forget-cluster`",
+    ))
 }
 
 fn restoring<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding> {
     Some(Finding::error(
         "restore",
         hold_off(known)?,
-        "wait for the hold-off to expire: until then, clients may still hold locks that were granted after the backup",
+        "wait for the hold-off to expire: until then, clients may still hold locks that were granted after the backup; if they have all stopped, run `evermind cluster end-hold-off`",
     ))
 }
 
@@ -148,13 +144,16 @@ fn versions(cluster: &ClusterInfo) -> Finding {
         nodes
             .entry(&member.version)
             .or_default()
-            .push(member.id.to_string());
+            .push(member.label());
     }
     let unknown = cluster.members.iter().find(|m| m.version.is_empty());
-    if let Some(MemberInfo { id, .. }) = unknown.filter(|_| nodes.len() <= 1) {
+    if let Some(member) = unknown.filter(|_| nodes.len() <= 1) {
         return Finding::ok(
             CHECK,
-            format!("not compared: node {id} has not reported its version yet"),
+            format!(
+                "not compared: {} has not reported its version yet",
+                member.label()
+            ),
         );
     }
     if let [version] = nodes.keys().collect::<Vec<_>>()[..] {
@@ -169,7 +168,7 @@ fn versions(cluster: &ClusterInfo) -> Finding {
     }
     let nodes = nodes
         .iter()
-        .map(|(version, ids)| format!("{version} (node {})", ids.join(", ")));
+        .map(|(version, labels)| format!("{version} on {}", labels.join(", ")));
     Finding::warning(
         CHECK,
         format!(

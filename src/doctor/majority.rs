@@ -1,0 +1,112 @@
+//! Checks that a majority of the voters follows a leader, and names the nodes that do not.
+
+use std::fmt::Write as _;
+
+use evermind_client::{ClusterInfo, Code, Error, MemberInfo};
+
+use super::finding::Finding;
+use crate::admin::cluster::quorum::{LIST_ALL, Quorum, UNKNOWN};
+use crate::admin::cluster::views::{self, View};
+
+const CHECK: &str = "majority";
+
+/// Returns `true` if the node responded that it has an empty data directory and no cluster.
+fn is_empty((_, view): &View) -> bool {
+    matches!(view, Err(error) if error.code() == Some(&Code::NoCluster))
+}
+
+pub(super) fn check(views: &[View]) -> Option<Finding> {
+    // A node that rejects the credential may be healthy.
+    let is_rejection = |view: &View| matches!(view.1, Err(Error::Refused(_))) && !is_empty(view);
+    let has_rejection = views.iter().any(is_rejection);
+    let Some(cluster) = views::known(views).max_by_key(|info| info.applied_index) else {
+        return (!has_rejection).then(|| without_members(views));
+    };
+    let quorum = Quorum::of(views).filter(|quorum| !has_rejection || quorum.missing.is_empty());
+    let Some(quorum) = quorum else {
+        let mut hint = LIST_ALL.to_owned();
+        if has_rejection {
+            hint.push_str(", and use a credential that all nodes accept");
+        }
+        return Some(Finding::warning(CHECK, UNKNOWN, hint));
+    };
+    let (voters, majority) = (quorum.voters, quorum.majority);
+    let finding = format!("{quorum}, {majority} are required");
+    if quorum.missing.is_empty() && quorum.agree >= majority {
+        return Some(Finding::ok(CHECK, finding));
+    }
+    // Without a leader, the voters that run are missing too.
+    let missing = cluster.members.iter();
+    let missing = missing.filter(|member| quorum.missing.contains(&member.id));
+    let (running, down): (Vec<_>, Vec<_>) =
+        missing.partition(|member| views::known(views).any(|info| info.id == member.id));
+    let mut steps: Vec<_> = down.iter().map(|m| remedy(m, cluster, views)).collect();
+    let up = voters - down.len();
+    if up < majority {
+        let finding = format!(
+            "{up} of {voters} voting nodes can be reached, {majority} are required: no locks can be granted"
+        );
+        let mut hint = steps.join("; ");
+        hint.push_str(". If a majority of the disks is lost for good, run `evermind cluster recover` on the machine of ");
+        let survivors = views::known(views).map(|info| cluster.label_of(info.id));
+        hint.push_str(&survivors.collect::<Vec<_>>().join(" or "));
+        return Some(Finding::error(CHECK, finding, hint));
+    }
+    if !running.is_empty() {
+        let labels: Vec<_> = running.iter().map(|member| member.label()).collect();
+        let labels = labels.join(" and ");
+        steps.push(format!(
+            "check the peer connections and the disk of {labels}"
+        ));
+    }
+    let hint = steps.join("; ");
+    Some(if quorum.agree < majority {
+        Finding::error(CHECK, finding + ": no locks can be granted", hint)
+    } else {
+        Finding::warning(CHECK, finding, hint)
+    })
+}
+
+/// Returns the finding for addresses at which no member of a cluster responds.
+fn without_members(views: &[View]) -> Finding {
+    let (finding, hint) = if views.iter().all(is_empty) {
+        (
+            "every node has an empty data directory: there is no cluster",
+            "start a new cluster with `evermind cluster bootstrap`; if the disks were lost, add --from BACKUP",
+        )
+    } else if views.iter().any(is_empty) {
+        (
+            "only nodes with an empty data directory are reachable from this machine",
+            "start the other nodes; for a new cluster, then run `evermind cluster bootstrap`",
+        )
+    } else {
+        (
+            "no node is reachable from this machine",
+            "start the nodes and check the network between them; `evermind cluster` shows each node's status",
+        )
+    };
+    Finding::error(CHECK, finding, hint)
+}
+
+/// Returns the advice for a voter that did not respond.
+fn remedy(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> String {
+    let label = member.label();
+    let is_successor = |other: &&MemberInfo| other.id > member.id && other.peer == member.peer;
+    if let Some(successor) = cluster.members.iter().find(is_successor) {
+        let id = successor.id;
+        return format!(
+            "node {id} is replacing {label}, which needs a majority of the voters (`evermind cluster wait` shows the progress)"
+        );
+    }
+    let is_own = |view: &&View| view.0.to_string() == member.http;
+    if views.iter().filter(is_own).any(is_empty) {
+        return format!(
+            "{label} has an empty data directory: mount its disk, or let it join again"
+        );
+    }
+    let mut start = format!("start {label}");
+    if !member.http.is_empty() {
+        write!(start, " at {}", member.http).expect("writing to a string cannot fail");
+    }
+    start + ", or check its network"
+}
