@@ -1,8 +1,48 @@
 //! Cluster status, membership and health.
 
+use std::fmt;
+use std::str::FromStr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::string_enum::string_enum;
+
+/// The name of the header in which a response has its [`ClusterIdentity`], and a request the id of
+/// the cluster that it is meant for.
+pub const CLUSTER_HEADER: &str = "evermind-cluster";
+
+/// The id and the first fencing token of a cluster. As text it is `ID/FIRST`, for example
+/// `3fa1b2c4/1886000000000000`. `ID` alone is parsed with a first token of 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterIdentity {
+    /// The first 32 bits of the cluster's random id, written as 8 hexadecimal digits.
+    pub id: u32,
+    /// The fencing token with which the cluster began. It is higher in a cluster that was
+    /// bootstrapped or restored later. 0 if the cluster has not recorded it.
+    pub first_token: u64,
+}
+
+impl fmt::Display for ClusterIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}/{}", self.id, self.first_token)
+    }
+}
+
+impl FromStr for ClusterIdentity {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const EXPECTED: &str = "expected ID or ID/FIRST_TOKEN, where ID has 8 hexadecimal digits";
+        let (id, first_token) = text.split_once('/').unwrap_or((text, "0"));
+        if id.len() != 8 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(EXPECTED);
+        }
+        Ok(Self {
+            id: u32::from_str_radix(id, 16).map_err(|_| EXPECTED)?,
+            first_token: first_token.parse().map_err(|_| EXPECTED)?,
+        })
+    }
+}
 
 string_enum! {
     /// The node's current Raft role.
@@ -52,6 +92,15 @@ pub struct ClusterInfo {
     pub term: u64,
     /// All members of the cluster.
     pub members: Vec<MemberInfo>,
+    /// The names that are admitted, but whose nodes have not joined yet.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub pending_names: Vec<PendingName>,
+    /// The sets of voters, as node ids. A commit needs a majority of each set. There are two sets
+    /// during joint consensus, and one at all other times.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub voter_sets: Vec<Vec<u64>>,
     /// The index of the last log entry that the node has applied.
     pub applied_index: u64,
     /// The cluster-wide prefix that is displayed before lock keys.
@@ -90,6 +139,44 @@ pub struct ClusterInfo {
     /// change. Null unless this node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub failure_tolerance: Option<u64>,
+    /// The scheduled backups, as the responding node knows them. Absent in version 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BackupStatus, required = false))]
+    pub backups: Option<BackupStatus>,
+}
+
+impl ClusterInfo {
+    /// Returns the [label](MemberInfo::label) of the node `id`, which need not be a member.
+    pub fn label_of(&self, id: u64) -> String {
+        let member = self.members.iter().find(|member| member.id == id);
+        member.map_or_else(|| format!("node {id}"), MemberInfo::label)
+    }
+}
+
+/// An admitted name. The first empty node with this name joins the cluster by itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PendingName {
+    /// The node's name: a DNS name or an IP address.
+    pub name: String,
+    /// The role that the node gets when it joins.
+    #[cfg_attr(feature = "openapi", schema(schema_with = WantedRole::schema))]
+    pub wanted: WantedRole,
+}
+
+/// The state of a node's scheduled backups.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct BackupStatus {
+    /// The interval between backups in ms. 0 if this node has no backup directory.
+    pub interval_ms: u64,
+    /// The age in ms of the newest scheduled backup that this node has saved or found. Null if
+    /// there is none. Another node may report a newer backup.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub age_ms: Option<u64>,
+    /// True if this node's last backup, or its last scan of the backup directory, failed.
+    pub failing: bool,
 }
 
 /// A member of the cluster.
@@ -99,6 +186,11 @@ pub struct ClusterInfo {
 pub struct MemberInfo {
     /// The member's node id.
     pub id: u64,
+    /// The member's name: a DNS name or an IP address. A node and its replacement have the same
+    /// name. Empty if the member has none, as before cluster version 2.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub name: String,
     /// The member's client URL, for example `http://host:port`. Empty until the member announces
     /// it.
     pub http: String,
@@ -129,6 +221,65 @@ pub struct MemberInfo {
     /// node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub silence_ms: Option<u64>,
+}
+
+impl MemberInfo {
+    /// Returns the member's name and id for a message: `a.example (node 3)`, or `node 3` if the
+    /// member has no name.
+    pub fn label(&self) -> String {
+        match self.name.as_str() {
+            "" => format!("node {}", self.id),
+            name => format!("{name} (node {})", self.id),
+        }
+    }
+}
+
+/// The maximum size of a backup that a bootstrap request uploads: 1 GiB.
+pub const BOOTSTRAP_BACKUP_BYTES_MAX: usize = 1 << 30;
+
+/// The response to a bootstrap request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = BootstrapResponse))]
+#[serde(rename_all = "camelCase")]
+pub struct Bootstrapped {
+    /// The first 8 hexadecimal digits of the cluster's random id.
+    pub cluster_id: String,
+}
+
+/// A request to add the first API key of a cluster.
+// No `Debug`, to keep the key out of logs.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "apiKey": "evk_a-long-random-api-key" }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct FirstKeyRequest {
+    /// The secret API key, which the caller has generated: 16 to 256 visible ASCII characters.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 16, max_length = 256, pattern = "^[!-~]+$"))]
+    pub api_key: String,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+}
+
+/// A request to admit a name, or to remove it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "role": "voter" }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct NameRequest {
+    /// The role that the node gets when it joins, or `leaving` to remove the name.
+    #[cfg_attr(feature = "openapi", schema(schema_with = WantedRole::schema))]
+    pub role: WantedRole,
+    /// If true, a request to remove a voter is accepted even if too few other voters are up to form
+    /// a quorum. The voter keeps its vote until enough of the others are up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    pub force: bool,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
 }
 
 /// A request to create a join token. All fields are optional.

@@ -165,6 +165,10 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::MemberNotFound => (NO_SUCH, "`evermind cluster` shows the nodes"),
         Code::ClusterConflict => (OTHER, "`evermind cluster` shows the state of the nodes"),
+        Code::WrongCluster => (
+            UNAVAILABLE,
+            "these nodes belong to an older cluster: correct the addresses, and stop the old nodes if the cluster was restored; `evermind context set --forget-cluster` makes a context accept the older cluster",
+        ),
         Code::CursorGone => (NO_SUCH, "`evermind lock list` shows the current locks"),
         Code::AuditDropped => (
             NO_SUCH,
@@ -191,13 +195,17 @@ fn of_code(code: Code) -> (u8, &'static str) {
             UNAVAILABLE,
             "a majority of the nodes is unreachable: `evermind cluster` shows which are up",
         ),
+        Code::NoCluster => (
+            UNAVAILABLE,
+            "`evermind cluster bootstrap` creates a new cluster; if the cluster exists, start its other nodes",
+        ),
         Code::NotReady | Code::Stopping => (
             UNAVAILABLE,
             "try again, or list all nodes in --url or EVERMIND_BASE_URL",
         ),
         Code::Restoring => (
             UNAVAILABLE,
-            "the cluster was restored from a backup: retry after its hold-off period, during which holders can extend and release, but every acquire is refused",
+            "the cluster was restored from a backup: retry after its hold-off period, during which holders can extend and release, but every acquire is refused; an operator can end it with `evermind cluster end-hold-off`",
         ),
         Code::OutcomeUnknown => (
             UNAVAILABLE,
@@ -225,6 +233,7 @@ mod tests {
         for (code, expected) in [
             ("lock_held", 75),
             ("not_owner", 3),
+            ("wrong_cluster", 69),
             ("evicted", 75),
             ("force_released", 3),
             ("token_mismatch", 3),

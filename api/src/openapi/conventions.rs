@@ -15,7 +15,7 @@ use utoipa::openapi::schema::{Components, OneOfBuilder, Schema};
 use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{Content, Ref, RefOr, Required, Response};
 
-use crate::request::parameters::{RequestId, count, text};
+use crate::request::parameters::{Cluster, RequestId, count, text};
 
 const JSON: &str = "application/json";
 
@@ -40,7 +40,7 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
 
     let own = operation.extensions.take();
     let own = own.as_ref().and_then(|own| own["x-errors"].as_str());
-    let mut names = [own.unwrap_or_default(), credential_errors].join(" ");
+    let mut names = [own.unwrap_or_default(), credential_errors, "WrongCluster"].join(" ");
     if let Some(RefOr::T(body)) = &mut operation.request_body {
         body.required = Some(Required::True);
         names = format!("{names} {BODY_ERRORS}");
@@ -81,10 +81,12 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
     }
 }
 
-/// Adds the `X-Request-Id` parameter, and moves all header parameters to the shared components.
+/// Adds the headers that every request may have, and moves all header parameters to the shared
+/// components.
 fn share_header_parameters(operation: &mut Operation, shared: &mut Components) {
     let parameters = operation.parameters.get_or_insert_default();
     parameters.extend(RequestId::into_params(|| None).into_iter().map(RefOr::T));
+    parameters.extend(Cluster::into_params(|| None).into_iter().map(RefOr::T));
     for parameter in parameters {
         if let RefOr::T(header) = parameter
             && header.parameter_in == ParameterIn::Header
@@ -125,7 +127,10 @@ impl Kind {
     }
 
     fn add_common_headers(self, response: &mut Response) {
-        add_headers(response, &["X-Request-Id", "Evermind-Region"]);
+        add_headers(
+            response,
+            &["X-Request-Id", "Evermind-Cluster", "Evermind-Region"],
+        );
         if self.is_logged {
             add_headers(response, &["Evermind-Log-Index"]);
         }
@@ -225,6 +230,10 @@ pub(super) fn add_response_headers(shared: &mut Components) {
             "The request's `X-Request-Id`, else the trace id in its `traceparent`, else a generated id.")),
         ("Evermind-Log-Index", count(
             "The index of the Raft log entry that decided the request. Absent if no entry did.")),
+        ("Evermind-Cluster", text(
+            "`ID/FIRST`: the id of the cluster, and the fencing token with which it began, or 0 if \
+            that is not recorded. A cluster that was bootstrapped or restored later has a higher \
+            first token. Absent if the node has no cluster yet.")),
         ("Evermind-Region", text("The region label of the responding node, if it has one.")),
         ("Evermind-Advice", text(
             "A recommended lease in ms, based on the recent use of this lock, for example \

@@ -97,6 +97,10 @@ parameters! {
             "The sequence number of this operation, and the operations that the client will not \
             retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md.",
             OPERATION_BYTES_MAX, VISIBLE));
+    Cluster = header("Evermind-Cluster", name(
+        "The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` \
+        header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md.",
+        29, "^[0-9A-Fa-f]{8}(/[0-9]+)?$"));
     // Any value is accepted, so the schema has no constraints.
     RequestId = header("X-Request-Id", text(
         "An id that is echoed in the response and written to the server's log. 1 to 128 visible \

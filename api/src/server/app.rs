@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, HOST, SERVER, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use tower_service::Service;
@@ -13,6 +14,7 @@ use uuid::Uuid;
 
 use super::access_log::AccessLog;
 use super::cors::Cors;
+use super::own_cluster::OwnCluster;
 use crate::access::Access;
 use crate::admission::browsers::Browsers;
 use crate::backend::Backend;
@@ -40,6 +42,7 @@ pub struct App {
     metrics: Arc<HttpMetrics>,
     browsers: Arc<Browsers>,
     cors: Option<Arc<Cors>>,
+    cluster: Arc<OwnCluster>,
     region: Option<HeaderValue>,
     paths: Arc<[&'static str]>,
 }
@@ -57,6 +60,7 @@ impl App {
             .method_not_allowed_fallback(method_not_allowed)
             .with_state(Arc::clone(&state));
         Self {
+            cluster: Arc::new(OwnCluster::new(Arc::clone(&state))),
             locks: state,
             router,
             limits: Arc::new(limits),
@@ -111,7 +115,7 @@ impl App {
             let headers = response.headers_mut();
             headers.insert(SERVER, HeaderValue::from_static("evermind"));
             headers.insert(REQUEST_ID, id);
-            self.name_region(headers);
+            self.name_node(headers);
             response
         };
         let headers = response.headers_mut();
@@ -156,7 +160,7 @@ impl App {
         let headers = response.headers_mut();
         headers.insert(REQUEST_ID, id);
         headers.insert(SERVER, HeaderValue::from_static("evermind"));
-        self.name_region(headers);
+        self.name_node(headers);
         headers
             .entry(CACHE_CONTROL)
             .or_insert(HeaderValue::from_static("no-store"));
@@ -166,7 +170,9 @@ impl App {
         response
     }
 
-    fn name_region(&self, headers: &mut HeaderMap) {
+    /// Adds the cluster and the region of this node to a response.
+    fn name_node(&self, headers: &mut HeaderMap) {
+        self.cluster.name(headers);
         if let Some(region) = &self.region {
             headers.insert(REGION, region.clone());
         }
@@ -180,7 +186,10 @@ impl App {
         connection: ClientConnection,
         id: &HeaderValue,
     ) -> Response<Body> {
-        let mut response = if operation == LockOperation::Other {
+        let mut response = if let Err(problem) = self.cluster.check(request.headers()) {
+            // A load balancer may pass the client's next connection to the right cluster.
+            problem.closing().into_response()
+        } else if operation == LockOperation::Other {
             let browser = self.browsers.authorize(request.headers_mut());
             let extensions = request.extensions_mut();
             if let Some(browser) = browser {

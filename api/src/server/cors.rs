@@ -20,11 +20,11 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use serde::Deserialize;
 
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
-    "authorization, content-type, evermind-client, evermind-operation, evermind-prefer-region, \
-    fly-prefer-region, idempotency-key, x-request-id",
+    "authorization, content-type, evermind-client, evermind-cluster, evermind-operation, \
+    evermind-prefer-region, fly-prefer-region, idempotency-key, x-request-id",
 );
 const RESPONSE_HEADERS: HeaderValue = HeaderValue::from_static(
-    "evermind-advice, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
+    "evermind-advice, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
 );
 /// The preflight cache lifetime, in seconds. This is the maximum that Chromium honours.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");

@@ -3,6 +3,7 @@
 mod bad_bodies;
 mod bad_headers;
 mod batches;
+mod clusters;
 mod connection_limit;
 mod cors;
 mod disconnects;

@@ -994,6 +994,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/cluster/hold-off": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * End the hold-off after a restore
+         * @description The cluster grants locks again at once. Clients of the old cluster may still use locks that the
+         *     backup does not contain, so call this only after they have stopped or their leases have expired.
+         *     Changes nothing if there is no hold-off. Requires cluster version 2.
+         */
+        delete: operations["endHoldOff"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/cluster/level": {
         parameters: {
             query?: never;
@@ -1389,6 +1411,22 @@ export interface components {
             /** @description The events, oldest first. */
             events: components["schemas"]["AuditEvent"][];
         };
+        /** @description The state of a node's scheduled backups. */
+        BackupStatus: {
+            /**
+             * Format: int64
+             * @description The interval between backups in ms. 0 if this node has no backup directory.
+             */
+            intervalMs: number;
+            /**
+             * Format: int64
+             * @description The age in ms of the newest scheduled backup that this node has saved or found. Null if
+             *     there is none. Another node may report a newer backup.
+             */
+            ageMs: number | null;
+            /** @description True if this node's last backup, or its last scan of the backup directory, failed. */
+            failing: boolean;
+        };
         /**
          * @description The single request that an operation of a batch stands for: `/lock/acquire`, `/lock/extend`,
          *     `/lock/release` or `/v1/sessions/keepalive`.
@@ -1504,6 +1542,13 @@ export interface components {
             term: number;
             /** @description All members of the cluster. */
             members: components["schemas"]["Member"][];
+            /** @description The names that are admitted, but whose nodes have not joined yet. */
+            pendingNames: components["schemas"]["PendingName"][];
+            /**
+             * @description The sets of voters, as node ids. A commit needs a majority of each set. There are two sets
+             *     during joint consensus, and one at all other times.
+             */
+            voterSets: number[][];
             /**
              * Format: int64
              * @description The index of the last log entry that the node has applied.
@@ -1549,6 +1594,8 @@ export interface components {
              *     change. Null unless this node is the leader.
              */
             failureTolerance: number | null;
+            /** @description The scheduled backups, as the responding node knows them. Absent in version 0.1.0. */
+            backups?: components["schemas"]["BackupStatus"];
         };
         /**
          * @description A request to create a licence. Any field except `name` can be null, which selects its default.
@@ -2277,6 +2324,11 @@ export interface components {
              */
             id: number;
             /**
+             * @description The member's name: a DNS name or an IP address. A node and its replacement have the same
+             *     name. Empty if the member has none, as before cluster version 2.
+             */
+            name: string;
+            /**
              * @description The member's client URL, for example `http://host:port`. Empty until the member announces
              *     it.
              */
@@ -2361,6 +2413,20 @@ export interface components {
              * @description The acquire attempts used in the period.
              */
             used: number;
+        };
+        /** @description An admitted name. The first empty node with this name joins the cluster by itself. */
+        PendingName: {
+            /** @description The node's name: a DNS name or an IP address. */
+            name: string;
+            /**
+             * @description The member's target role. The leader changes the membership until the member has this role.
+             *
+             *     - `voter`: The member votes and counts towards the quorum.
+             *     - `learner`: The member replicates the log but does not vote.
+             *     - `leaving`: The member is to be removed from the cluster.
+             * @enum {string}
+             */
+            wanted: "voter" | "learner" | "leaving";
         };
         /**
          * @description An error response: RFC 9457 problem details, plus the fields of the failed operation. If the
@@ -2479,11 +2545,13 @@ export interface components {
          *     | `api_key_not_found` | 404 | soft | The licence has no such API key |
          *     | `member_not_found` | 404 | soft | The cluster has no such node |
          *     | `cluster_conflict` | 409 | soft | The change conflicts with the current cluster state; nothing was done |
+         *     | `wrong_cluster` | 421 |  | The request names another cluster; nothing was done |
          *     | `cursor_gone` | 410 | soft | The events after this cursor are no longer on this node |
          *     | `audit_dropped` | 410 | soft | These events are no longer in the audit log |
          *     | `rate_limited` | 429 |  | Too many requests |
          *     | `limit_reached` | 429 |  | A limit is reached |
          *     | `no_leader` | 503 | soft | The cluster has no leader; nothing was done |
+         *     | `no_cluster` | 503 |  | This node is empty and belongs to no cluster yet; nothing was done |
          *     | `not_ready` | 503 | soft | This node cannot serve the request now, another one may; nothing was done |
          *     | `restoring` | 503 | soft | The cluster was restored from a backup and grants no new locks yet; nothing was done |
          *     | `stopping` | 503 | soft | This node is shutting down; nothing was done |
@@ -2493,7 +2561,7 @@ export interface components {
          *     | `method_not_allowed` | 405 |  | The path does not support this method |
          * @enum {string}
          */
-        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
+        ProblemCode: "lock_held" | "not_owner" | "lock_not_found" | "force_released" | "token_mismatch" | "evicted" | "waiter_not_found" | "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock" | "session_not_found" | "session_lock" | "max_hold" | "grant_ended" | "invalid_request" | "idempotency_mismatch" | "client_expired" | "operation_stale" | "unsupported_media_type" | "body_too_large" | "request_timeout" | "unauthorized" | "licence_inactive" | "forbidden" | "quota_exceeded" | "licence_not_found" | "api_key_not_found" | "member_not_found" | "cluster_conflict" | "wrong_cluster" | "cursor_gone" | "audit_dropped" | "rate_limited" | "limit_reached" | "no_leader" | "no_cluster" | "not_ready" | "restoring" | "stopping" | "internal" | "outcome_unknown" | "not_found" | "method_not_allowed";
         /** @description The response to a successful readiness check. */
         Readiness: {
             /** @description Always true. */
@@ -2886,6 +2954,7 @@ export interface components {
         /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
         ApiKeyNotFoundSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -2898,6 +2967,7 @@ export interface components {
         /** @description `audit_dropped`: These events are no longer in the audit log */
         AuditDropped: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -2909,6 +2979,7 @@ export interface components {
         /** @description `body_too_large`: The body is too large */
         BodyTooLarge: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -2920,6 +2991,7 @@ export interface components {
         /** @description `body_too_large`: The body is too large */
         BodyTooLargeLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -2932,6 +3004,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         ClusterConflictLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -2944,6 +3017,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         ClusterConflictSoft: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -2955,6 +3029,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         ClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -2967,6 +3042,7 @@ export interface components {
         /** @description `cursor_gone`: The events after this cursor are no longer on this node */
         CursorGone: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -2978,6 +3054,7 @@ export interface components {
         /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
         IdempotencyMismatchSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -2990,6 +3067,7 @@ export interface components {
         /** @description `internal`: Internal error on this node; nothing was done (200 with `softFail`) */
         InternalSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3002,6 +3080,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid */
         InvalidRequest: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3013,6 +3092,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid */
         InvalidRequestLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3025,6 +3105,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
         InvalidRequestSoft: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3036,6 +3117,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
         InvalidRequestSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3048,6 +3130,7 @@ export interface components {
         /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         KindMismatchOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3060,6 +3143,7 @@ export interface components {
         /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`); `operation_stale`: The client has already acknowledged or abandoned this operation; this request was not applied (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3072,6 +3156,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked */
         LicenceInactive: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3083,6 +3168,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
         LicenceInactiveOrForbidden: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3094,6 +3180,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
         LicenceInactiveOrForbiddenLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3106,6 +3193,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key lacks the required permission (200 with `softFail`) */
         LicenceInactiveOrForbiddenSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3118,6 +3206,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
         LicenceInactiveSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3130,6 +3219,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `api_key_not_found`: The licence has no such API key; `not_found`: The path does not exist */
         LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3142,6 +3232,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
         LicenceNotFoundOrNotFound: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3153,6 +3244,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
         LicenceNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3165,6 +3257,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist (200 with `softFail`); `not_found`: The path does not exist */
         LicenceNotFoundOrNotFoundSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3177,6 +3270,7 @@ export interface components {
         /** @description `licence_inactive`: The licence key is invalid */
         LicenceUnknownLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
@@ -3190,6 +3284,7 @@ export interface components {
         /** @description `lock_held`: Another client holds the lock (200 with `softFail`); `evicted`: The waiter was evicted (200 with `softFail`) */
         LockHeldOrEvictedSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3203,6 +3298,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held */
         LockNotFound: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3214,6 +3310,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held */
         LockNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3226,6 +3323,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
         LockNotFoundOrNotFound: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3237,6 +3335,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
         LockNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3249,6 +3348,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held (200 with `softFail`) */
         LockNotFoundSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3261,6 +3361,7 @@ export interface components {
         /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
         MemberNotFoundOrNotFoundSoft: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3272,6 +3373,7 @@ export interface components {
         /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
         MemberNotFoundOrNotFoundSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3284,6 +3386,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNotReadyOrStopping: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3296,6 +3399,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNotReadyOrStoppingLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3309,6 +3413,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNotReadyOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3322,6 +3427,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrRestoringOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3335,6 +3441,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrStopping: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3347,6 +3454,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrStoppingLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3360,6 +3468,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrStoppingSoft: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3372,6 +3481,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3385,6 +3495,7 @@ export interface components {
         /** @description `not_found`: The path does not exist */
         NotFound: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3396,6 +3507,7 @@ export interface components {
         /** @description `not_found`: The path does not exist */
         NotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3408,6 +3520,7 @@ export interface components {
         /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         NotOwnerOrForceReleasedOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3420,6 +3533,7 @@ export interface components {
         /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
         NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3432,6 +3546,7 @@ export interface components {
         /** @description `not_ready`: This node cannot serve the request now, another one may; nothing was done */
         NotReady: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3444,6 +3559,7 @@ export interface components {
         /** @description `outcome_unknown`: The outcome of the request is unknown */
         OutcomeUnknownLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3456,6 +3572,7 @@ export interface components {
         /** @description `quota_exceeded`: The quota of the licence is used up (200 with `softFail`) */
         QuotaExceededSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3469,6 +3586,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests */
         RateLimited: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3483,6 +3601,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests */
         RateLimitedLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
@@ -3498,6 +3617,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
         RateLimitedOrLimitReached: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3512,6 +3632,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
         RateLimitedOrLimitReachedLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
@@ -3527,6 +3648,7 @@ export interface components {
         /** @description `request_timeout`: The body did not arrive in time */
         RequestTimeout: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3538,6 +3660,7 @@ export interface components {
         /** @description `request_timeout`: The body did not arrive in time */
         RequestTimeoutLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3550,6 +3673,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist */
         SessionNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3562,6 +3686,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist; `not_found`: The path does not exist */
         SessionNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3574,6 +3699,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist (200 with `softFail`) */
         SessionNotFoundSoftLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3586,6 +3712,7 @@ export interface components {
         /** @description A failure, if `softFail` is set */
         SoftFailure: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3598,6 +3725,7 @@ export interface components {
         /** @description A failure, if `softFail` is set */
         SoftFailureLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3611,6 +3739,7 @@ export interface components {
         /** @description `token_mismatch`: The fencing token is not the current holder's; `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         TokenMismatchOrClusterConflictLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3623,6 +3752,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid */
         Unauthorized: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3635,6 +3765,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid */
         UnauthorizedLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
@@ -3648,6 +3779,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid; `licence_inactive`: The licence key is invalid */
         UnauthorizedOrLicenceUnknown: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3660,6 +3792,7 @@ export interface components {
         /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaType: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3671,6 +3804,7 @@ export interface components {
         /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaTypeLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3683,6 +3817,7 @@ export interface components {
         /** @description `waiter_not_found`: No waiter has this ticket */
         WaiterNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3695,6 +3830,32 @@ export interface components {
         /** @description `waiter_not_found`: No waiter has this ticket; `not_found`: The path does not exist */
         WaiterNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `wrong_cluster`: The request names another cluster; nothing was done */
+        WrongCluster: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `wrong_cluster`: The request names another cluster; nothing was done */
+        WrongClusterLogged: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3708,6 +3869,8 @@ export interface components {
     parameters: {
         /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/clients.md. */
         Client: string;
+        /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+        Cluster: string;
         /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
         IdempotencyKey: string;
         /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md. */
@@ -3719,6 +3882,8 @@ export interface components {
     headers: {
         /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, and if it differs significantly from the requested lease. */
         Advice: string;
+        /** @description `ID/FIRST`: the id of the cluster, and the fencing token with which it began, or 0 if that is not recorded. A cluster that was bootstrapped or restored later has a higher first token. Absent if the node has no cluster yet. */
+        Cluster: string;
         /** @description The index of the Raft log entry that decided the request. Absent if no entry did. */
         LogIndex: number;
         /** @description The state of the exceeded rate limit (draft-ietf-httpapi-ratelimit-headers-10). `"licence";r=0;t=1` means that 0 requests remain, and that more are allowed in 1 s. Only sent with `rate_limited`. */
@@ -3744,6 +3909,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3753,6 +3920,7 @@ export interface operations {
             /** @description The process is alive */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -3761,6 +3929,7 @@ export interface operations {
                     "application/json": components["schemas"]["Liveness"];
                 };
             };
+            421: components["responses"]["WrongCluster"];
         };
     };
     acquireLock: {
@@ -3775,6 +3944,8 @@ export interface operations {
                 "Evermind-Operation"?: components["parameters"]["Operation"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3789,6 +3960,7 @@ export interface operations {
             200: {
                 headers: {
                     "Evermind-Advice": components["headers"]["Advice"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -3808,6 +3980,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             423: components["responses"]["LockHeldOrEvictedSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
@@ -3827,6 +4000,8 @@ export interface operations {
                 "Evermind-Operation"?: components["parameters"]["Operation"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3840,6 +4015,7 @@ export interface operations {
             /** @description The lease is extended; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -3858,6 +4034,7 @@ export interface operations {
             409: components["responses"]["NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
@@ -3876,6 +4053,8 @@ export interface operations {
                 "Evermind-Operation"?: components["parameters"]["Operation"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3889,6 +4068,7 @@ export interface operations {
             /** @description The lock is released; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -3907,6 +4087,7 @@ export interface operations {
             409: components["responses"]["NotOwnerOrForceReleasedOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
@@ -3919,6 +4100,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3932,6 +4115,7 @@ export interface operations {
             /** @description The result of each operation */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -3946,6 +4130,7 @@ export interface operations {
             408: components["responses"]["RequestTimeout"];
             413: components["responses"]["BodyTooLarge"];
             415: components["responses"]["UnsupportedMediaType"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
         };
@@ -3967,6 +4152,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -3976,6 +4163,7 @@ export interface operations {
             /** @description A page of locks, or one lock if `key` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -3988,6 +4176,7 @@ export interface operations {
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
             404: components["responses"]["LockNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4005,6 +4194,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4014,6 +4205,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4028,6 +4220,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["LockNotFoundLogged"];
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4042,6 +4235,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4055,6 +4250,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4072,6 +4268,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4086,6 +4283,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4098,6 +4297,7 @@ export interface operations {
             /** @description The lock is held */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4110,6 +4310,7 @@ export interface operations {
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
             404: components["responses"]["LockNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4125,6 +4326,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4137,6 +4340,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4151,6 +4355,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["LockNotFoundLogged"];
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4162,6 +4367,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4178,6 +4385,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4195,6 +4403,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4209,6 +4418,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4223,6 +4434,7 @@ export interface operations {
             /** @description The lock is held */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4234,6 +4446,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LockNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4249,6 +4462,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4263,6 +4478,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4276,6 +4492,7 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["LockNotFoundOrNotFoundLogged"];
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4287,6 +4504,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4305,6 +4524,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4322,6 +4542,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4344,6 +4565,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4356,6 +4579,7 @@ export interface operations {
             /** @description A page of locks, or one lock if `key` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4367,6 +4591,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LockNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4384,6 +4609,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4396,6 +4623,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4409,6 +4637,7 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["LockNotFoundOrNotFoundLogged"];
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4423,6 +4652,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4439,6 +4670,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4456,6 +4688,7 @@ export interface operations {
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4474,6 +4707,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4486,6 +4721,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4497,6 +4733,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4514,6 +4751,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4528,6 +4767,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4539,6 +4779,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4558,6 +4799,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4567,6 +4810,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4578,6 +4822,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4597,6 +4842,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4609,6 +4856,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4620,6 +4868,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4630,6 +4879,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4644,6 +4895,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4656,6 +4908,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["WaiterNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4667,6 +4920,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4683,6 +4938,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4694,6 +4950,7 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["WaiterNotFoundOrNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4708,6 +4965,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The waiter's ticket (queue sequence number). */
@@ -4720,6 +4979,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4732,6 +4992,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["WaiterNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4746,6 +5007,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -4760,6 +5023,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4771,6 +5035,7 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["WaiterNotFoundOrNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4789,6 +5054,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4798,6 +5065,7 @@ export interface operations {
             /** @description A page of sessions */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4809,6 +5077,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -4825,6 +5094,8 @@ export interface operations {
                 "Evermind-Operation"?: components["parameters"]["Operation"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4838,6 +5109,7 @@ export interface operations {
             /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4856,6 +5128,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
@@ -4868,6 +5141,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4881,6 +5156,7 @@ export interface operations {
             /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -4899,6 +5175,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4910,6 +5187,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -4924,6 +5203,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4939,6 +5219,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4950,6 +5231,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The session id, or its public name such as `ses_7`. */
@@ -4962,6 +5245,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4973,6 +5257,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["SessionNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -4984,6 +5269,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The session id. */
@@ -4996,6 +5283,7 @@ export interface operations {
             /** @description The session is open */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5009,6 +5297,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["SessionNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5033,6 +5322,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5042,6 +5333,7 @@ export interface operations {
             /** @description An endless stream of events, or one batch if `wait` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5056,6 +5348,7 @@ export interface operations {
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
             410: components["responses"]["CursorGone"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
         };
@@ -5066,6 +5359,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5075,6 +5370,7 @@ export interface operations {
             /** @description The cluster status */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5085,6 +5381,7 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5100,6 +5397,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5109,6 +5408,7 @@ export interface operations {
             /** @description The costs and the advice */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5120,6 +5420,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5137,6 +5438,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5146,6 +5449,7 @@ export interface operations {
             /** @description The statistics of each lock */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5157,6 +5461,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5170,6 +5475,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5179,6 +5486,7 @@ export interface operations {
             /** @description The acquires */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5190,6 +5498,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5200,6 +5509,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5209,6 +5520,7 @@ export interface operations {
             /** @description The licence */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5219,6 +5531,7 @@ export interface operations {
             };
             401: components["responses"]["UnauthorizedOrLicenceUnknown"];
             403: components["responses"]["LicenceInactive"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5229,6 +5542,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5242,6 +5557,7 @@ export interface operations {
             /** @description The new API key; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -5258,6 +5574,7 @@ export interface operations {
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             500: components["responses"]["InternalSoftLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
@@ -5270,6 +5587,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5284,6 +5603,7 @@ export interface operations {
             /** @description The API key is deleted */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5298,6 +5618,7 @@ export interface operations {
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5314,6 +5635,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5323,6 +5646,7 @@ export interface operations {
             /** @description A page of licences */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5334,6 +5658,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5344,6 +5669,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5358,6 +5685,7 @@ export interface operations {
             /** @description The new licence */
             201: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5373,6 +5701,7 @@ export interface operations {
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             500: components["responses"]["InternalSoftLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
@@ -5385,6 +5714,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The licence id, for example `lic_7`. */
@@ -5397,6 +5728,7 @@ export interface operations {
             /** @description The licence */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5407,6 +5739,7 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LicenceNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5417,6 +5750,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The licence id, for example `lic_7`. */
@@ -5429,6 +5764,7 @@ export interface operations {
             /** @description The licence is revoked */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5438,6 +5774,7 @@ export interface operations {
             };
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["LicenceNotFoundOrNotFoundLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5449,6 +5786,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The licence id, for example `lic_7`. */
@@ -5466,6 +5805,7 @@ export interface operations {
             /** @description The licence is updated */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5480,6 +5820,7 @@ export interface operations {
             408: components["responses"]["RequestTimeoutLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5491,6 +5832,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The licence id, for example `lic_7`. */
@@ -5505,6 +5848,7 @@ export interface operations {
             /** @description The API key is deleted */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5514,6 +5858,7 @@ export interface operations {
             };
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5525,6 +5870,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The licence id, for example `lic_7`. */
@@ -5537,6 +5884,7 @@ export interface operations {
             /** @description The usage */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5547,6 +5895,7 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["LicenceNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5566,6 +5915,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5575,6 +5926,7 @@ export interface operations {
             /** @description A page of sessions */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5586,6 +5938,7 @@ export interface operations {
             400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5596,6 +5949,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The identity that the lock or session belongs to. */
@@ -5610,6 +5965,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5621,6 +5977,7 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["SessionNotFoundOrNotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5645,6 +6002,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5654,6 +6013,7 @@ export interface operations {
             /** @description An endless stream of events, or one batch if `wait` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5668,6 +6028,7 @@ export interface operations {
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
             410: components["responses"]["CursorGone"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
         };
@@ -5683,6 +6044,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5692,6 +6055,7 @@ export interface operations {
             /** @description The events, oldest first */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5704,6 +6068,7 @@ export interface operations {
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
             410: components["responses"]["AuditDropped"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5714,6 +6079,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5723,6 +6090,7 @@ export interface operations {
             /** @description The backup */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5733,6 +6101,7 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5743,6 +6112,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5752,6 +6123,7 @@ export interface operations {
             /** @description The cluster status */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5762,6 +6134,7 @@ export interface operations {
             };
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStopping"];
         };
@@ -5772,6 +6145,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5785,6 +6160,7 @@ export interface operations {
             /** @description The token; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5801,6 +6177,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoft"];
             413: components["responses"]["BodyTooLarge"];
             415: components["responses"]["UnsupportedMediaType"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStoppingSoft"];
         };
@@ -5811,6 +6188,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
                 /** @description The node id. */
@@ -5828,6 +6207,7 @@ export interface operations {
             /** @description The requested role is recorded */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5842,6 +6222,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
             415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5853,6 +6234,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5867,6 +6250,7 @@ export interface operations {
             /** @description Leadership has moved to the requested node, or to any other node */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5880,25 +6264,29 @@ export interface operations {
             409: components["responses"]["ClusterConflictSoft"];
             413: components["responses"]["BodyTooLarge"];
             415: components["responses"]["UnsupportedMediaType"];
+            421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
             503: components["responses"]["NoLeaderOrStoppingSoft"];
         };
     };
-    raiseLevel: {
+    endHoldOff: {
         parameters: {
             query?: never;
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The cluster version is raised, or was already current */
+            /** @description The hold-off has ended, or there was none */
             204: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5909,6 +6297,41 @@ export interface operations {
             401: components["responses"]["UnauthorizedLogged"];
             404: components["responses"]["NotFoundLogged"];
             409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    raiseLevel: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster version is raised, or was already current */
+            204: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            409: components["responses"]["ClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
@@ -5920,6 +6343,8 @@ export interface operations {
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path?: never;
             cookie?: never;
@@ -5929,6 +6354,7 @@ export interface operations {
             /** @description The node is ready */
             200: {
                 headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5937,6 +6363,7 @@ export interface operations {
                     "application/json": components["schemas"]["Readiness"];
                 };
             };
+            421: components["responses"]["WrongCluster"];
             503: components["responses"]["NotReady"];
         };
     };
