@@ -33,6 +33,12 @@ pub(crate) struct FailedAttempt {
 }
 
 impl FailedAttempt {
+    /// Returns `true` if no node of the client's cluster has received the request.
+    pub(crate) fn missed_cluster(&self) -> bool {
+        let is_unsent = matches!(self.error, Error::Unreachable { .. }) && !self.is_uncertain;
+        is_unsent || self.error.is_wrong_cluster()
+    }
+
     pub(crate) fn refused(problem: Problem) -> Self {
         Self {
             error: Error::Refused(Box::new(problem)),
@@ -61,6 +67,13 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
         let problem = Problem::parse(reply.status, None, &reply.body);
         if let Code::ClientExpired | Code::OperationStale = problem.code {
             return Attempt::Forgotten(problem);
+        }
+    }
+    if reply.status == 421 {
+        let problem = Problem::parse(reply.status, None, &reply.body);
+        // The client has just moved on to this node's cluster, or has to find a node of its own.
+        if problem.code == Code::WrongCluster {
+            return Attempt::Failed(FailedAttempt::refused(problem));
         }
     }
     if !matches!(reply.status, 408 | 429 | 500..=599) {

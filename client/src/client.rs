@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::{
-    AcquireRequest, BatchOp, ExtendRequest, Extended, Grant, LockInfo, LocksPage, ReleaseRequest,
-    Released,
+    AcquireRequest, BatchOp, ClusterIdentity, ExtendRequest, Extended, Grant, LockInfo, LocksPage,
+    ReleaseRequest, Released,
 };
 use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -181,6 +181,22 @@ impl Client {
         self
     }
 
+    /// Makes this client and its clones belong to `cluster` from the first request on, instead of
+    /// the first cluster that responds. The client still moves on to a cluster with a higher first
+    /// token; with a first token of `u64::MAX` it never does. If only nodes of other clusters
+    /// respond, a call fails with [`Code::WrongCluster`](crate::Code::WrongCluster).
+    #[must_use]
+    pub fn with_cluster(self, cluster: ClusterIdentity) -> Self {
+        self.nodes.transport.cluster.set(cluster);
+        self
+    }
+
+    /// Returns the cluster that the client's requests name: the one with the highest first fencing
+    /// token so far. `None` until a cluster that has recorded its first token has responded.
+    pub fn cluster_identity(&self) -> Option<ClusterIdentity> {
+        self.nodes.transport.cluster.identity()
+    }
+
     /// Returns the text of the latest error that made the current call retry, or `None`.
     pub fn last_error(&self) -> Option<String> {
         self.nodes.last_error()
@@ -305,6 +321,23 @@ impl Client {
         limit: Option<u32>,
         stale: bool,
     ) -> Result<Response<LocksPage>, Error> {
+        self.list_of(None, prefix, cursor, limit, stale).await
+    }
+
+    /// Like [`Client::list`], for the locks of `identity`, which needs an
+    /// [admin client](Client::admin). `None` selects the API key's own identity.
+    pub async fn list_of(
+        &self,
+        identity: Option<&str>,
+        prefix: &str,
+        cursor: Option<&str>,
+        limit: Option<u32>,
+        stale: bool,
+    ) -> Result<Response<LocksPage>, Error> {
+        let path = match identity.map(encode) {
+            Some(identity) => format!("/admin/locks/{identity}"),
+            None => "/v1/locks".to_owned(),
+        };
         let mut query = Vec::new();
         if !prefix.is_empty() {
             query.push(format!("prefix={}", encode(prefix)));
@@ -315,8 +348,7 @@ impl Client {
             query.push("consistency=stale".to_owned());
         }
         let mark = if query.is_empty() { "" } else { "?" };
-        self.read(format!("/v1/locks{mark}{}", query.join("&")))
-            .await
+        self.read(format!("{path}{mark}{}", query.join("&"))).await
     }
 
     async fn read<T: DeserializeOwned>(&self, path: String) -> Result<Response<T>, Error> {

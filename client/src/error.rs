@@ -147,9 +147,15 @@ impl Error {
             Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => {
                 true
             }
-            Error::Refused(problem) => matches!(problem.status, 408 | 429 | 500..=599),
+            Error::Refused(problem) => {
+                matches!(problem.status, 408 | 429 | 500..=599) || self.is_wrong_cluster()
+            }
             _ => false,
         }
+    }
+
+    pub(crate) fn is_wrong_cluster(&self) -> bool {
+        self.code() == Some(&Code::WrongCluster)
     }
 
     /// Names the locks of the call in the error, if the state of a lock caused it.

@@ -138,7 +138,13 @@ impl<'a> HedgedCall<'a> {
                     }
                 }
                 Attempt::Forgotten(problem) => self.on_forgotten(&request, problem)?,
-                Attempt::Failed(failure) => self.on_failure(&request, failure)?,
+                Attempt::Failed(failure) => {
+                    // Otherwise the first extend after a restore would have an unknown outcome.
+                    if failure.missed_cluster() && !self.is_superseded(&request) {
+                        self.tries = self.tries.saturating_sub(1);
+                    }
+                    self.on_failure(&request, failure)?;
+                }
             }
         }
     }
@@ -272,7 +278,11 @@ impl<'a> HedgedCall<'a> {
         }
     }
 
-    fn on_failure(&mut self, request: &InFlight<'_>, failure: FailedAttempt) -> Result<(), Error> {
+    fn on_failure(
+        &mut self,
+        request: &InFlight<'_>,
+        mut failure: FailedAttempt,
+    ) -> Result<(), Error> {
         let now = Moment::now();
         // 1. Never retry if a key or licence may already have been created.
         if let (Some(what), true) = (self.call.creates, failure.is_uncertain) {
@@ -304,7 +314,15 @@ impl<'a> HedgedCall<'a> {
                 failing_since = now;
             }
         }
-        // 3. Try the next endpoint after a delay, unless a request is already scheduled for
+        // 3. Time in the hold-off after a restore counts as waiting, not as failing.
+        if failure.error.code() == Some(&Code::Restoring)
+            && let Some(queued) = &mut self.queued
+            && let Some(pause) = queued.pause_in_hold_off(now, failure.retry_after)
+        {
+            self.backoff.reset();
+            (failing_since, failure.retry_after) = (now, pause);
+        }
+        // 4. Try the next endpoint after a delay, unless a request is already scheduled for
         //    earlier. A delay that the server requested applies to every endpoint.
         self.nodes.route.avoid(request.endpoint);
         let random = getrandom::u64().map_err(|error| Error::Request(error.to_string()))?;

@@ -36,6 +36,9 @@
 //! Requests that create an API key or a licence are not numbered: they are retried only if nothing
 //! was created.
 //!
+//! After a restore from a backup, the client moves on to the new cluster as soon as one of its nodes
+//! responds, and never returns to the old cluster: see [`Client::cluster_identity`].
+//!
 //! Concurrent calls [share requests](Client::with_batching), so use one client, or its clones, for
 //! all tasks of a process.
 //!

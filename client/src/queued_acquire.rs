@@ -27,6 +27,9 @@ const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
 /// An acquire counts as failed if it has no response this long after its server-side timeout.
 const OVERDUE: Duration = Duration::from_secs(3);
+/// The longest pause of a waiting acquire in the hold-off after a restore, which an operator may
+/// end at any time.
+const HOLD_OFF_POLL: Duration = Duration::from_secs(5);
 
 /// An acquire that may wait in the lock's queue, over several HTTP requests.
 ///
@@ -43,6 +46,8 @@ pub(crate) struct QueuedAcquire {
     /// The time at which the latest acquire request times out on the server.
     server_until: Moment,
     request_max: Duration,
+    /// True if the hold-off refused the latest request. The next one waits only for the time left.
+    is_held_off: bool,
 }
 
 impl QueuedAcquire {
@@ -53,6 +58,7 @@ impl QueuedAcquire {
             until: now.plus(wait),
             server_until: now.plus(wait),
             request_max: REQUEST_MAX,
+            is_held_off: false,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
         let in_parts = queued.acquire.retry_jitter_ms == 0 && wait > queued.server_wait_max();
@@ -90,10 +96,22 @@ impl QueuedAcquire {
             && now.plus(RENEW_BEFORE) >= self.server_until
             && now < self.until;
         let is_overdue = self.may_wait() && now > self.server_until.plus(OVERDUE);
-        if !is_due && !is_overdue {
+        if !std::mem::take(&mut self.is_held_off) && !is_due && !is_overdue {
             return None;
         }
         Some(self.next_call(now))
+    }
+
+    /// Returns the pause after a refusal in a hold-off that lasts for `hold_off`, or `None` if the
+    /// caller's wait has ended.
+    pub(crate) fn pause_in_hold_off(
+        &mut self,
+        now: Moment,
+        hold_off: Duration,
+    ) -> Option<Duration> {
+        self.is_held_off = self.may_wait() && now < self.until;
+        let pause = hold_off.clamp(Duration::from_secs(1), HOLD_OFF_POLL);
+        self.is_held_off.then(|| pause.min(self.until.since(now)))
     }
 
     /// Returns a new acquire request after the last one timed out on the server, if the caller

@@ -1,6 +1,7 @@
 //! Sends one HTTP request and reads its reply.
 
 pub(crate) mod batcher;
+mod known_cluster;
 pub(crate) mod reserved_names;
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use evermind_protocol::BatchOp;
+use evermind_protocol::{BatchOp, CLUSTER_HEADER, ClusterIdentity};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
@@ -24,6 +25,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 use serde::Serialize;
 
+use self::known_cluster::{KnownCluster, cluster_of};
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
@@ -55,6 +57,8 @@ pub(crate) struct Call {
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
     pub(crate) closes: bool,
+    /// True if the call asks about the node itself, whichever cluster that node belongs to.
+    pub(crate) is_for_any_cluster: bool,
 }
 
 impl Call {
@@ -70,6 +74,7 @@ impl Call {
             creates: None,
             authorization: None,
             closes: false,
+            is_for_any_cluster: false,
         }
     }
 
@@ -125,6 +130,7 @@ pub(crate) struct Reply {
 
 pub(crate) struct Download {
     pub(crate) endpoint: Endpoint,
+    pub(crate) cluster: Option<ClusterIdentity>,
     pub(crate) body: BoxBody<Bytes, TransportError>,
 }
 
@@ -185,6 +191,7 @@ pub(crate) struct Transport {
     http: HttpClient<HttpsConnector<HttpConnector<Names>>, Full<Bytes>>,
     authorization: Option<HeaderValue>,
     resolver: Resolver,
+    pub(crate) cluster: Arc<KnownCluster>,
 }
 
 impl Transport {
@@ -210,11 +217,15 @@ impl Transport {
             http,
             authorization,
             resolver,
+            cluster: Arc::default(),
         }
     }
 
     pub(crate) fn with_tls(&self, tls: ClientConfig) -> Self {
-        Self::new(self.authorization.clone(), tls, self.resolver.clone())
+        Self {
+            cluster: Arc::clone(&self.cluster),
+            ..Self::new(self.authorization.clone(), tls, self.resolver.clone())
+        }
     }
 
     /// Waits until the endpoint's host name has been resolved once. This has its own timeout, so
@@ -246,7 +257,7 @@ impl Transport {
         let sent = Moment::now();
         let exchange = async {
             let response = self.exchange(request).await?;
-            read(response, endpoint, call, sent).await
+            self.read(response, endpoint, call, sent).await
         };
         Ok(match tokio::time::timeout(timeout, exchange).await {
             Ok(outcome) => outcome,
@@ -269,12 +280,14 @@ impl Transport {
         let begin = async {
             let response = self.exchange(request).await?;
             if response.status() != StatusCode::OK {
-                return read(response, endpoint, call, sent).await.map(Err);
+                return self.read(response, endpoint, call, sent).await.map(Err);
             }
+            let cluster = cluster_of(response.headers());
             let body = response.into_body();
             let body = body.map_err(|error| TransportError::Broken(root_cause(&error)));
             Ok(Ok(Download {
                 endpoint: endpoint.clone(),
+                cluster,
                 body: body.boxed(),
             }))
         };
@@ -312,6 +325,9 @@ impl Transport {
         if call.closes {
             request = request.header(http::header::CONNECTION, "close");
         }
+        if let Some(id) = self.cluster.header().filter(|_| !call.is_for_any_cluster) {
+            request = request.header(CLUSTER_HEADER, id);
+        }
         if call.body.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
@@ -329,7 +345,7 @@ impl Transport {
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, TransportError> {
-        self.http.request(request).await.map_err(|error| {
+        let response = self.http.request(request).await.map_err(|error| {
             let why = root_cause(&error);
             // Nothing was sent, so even a call that creates something can be repeated.
             if error.is_connect() {
@@ -337,32 +353,43 @@ impl Transport {
             } else {
                 TransportError::Broken(why)
             }
+        })?;
+        self.cluster.observe(response.headers());
+        Ok(response)
+    }
+
+    async fn read(
+        &self,
+        response: Response<Incoming>,
+        endpoint: &Endpoint,
+        call: &Call,
+        sent: Moment,
+    ) -> Result<Reply, TransportError> {
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| TransportError::Broken(root_cause(error.as_ref())))?;
+        let body = body.to_bytes();
+        reserved_names::check(&body).map_err(TransportError::Broken)?;
+        // The request was sent before the client moved on. A grant would have a lower token.
+        if self.cluster.has_left(cluster_of(&head.headers))
+            && head.status != StatusCode::MISDIRECTED_REQUEST
+            && !call.is_for_any_cluster
+        {
+            let why = "the response is from an older cluster";
+            return Err(TransportError::Broken(why.to_owned()));
+        }
+        Ok(Reply {
+            status: head.status.as_u16(),
+            retry_after: retry_after(&head.headers),
+            date: date(&head.headers),
+            location: location(&head.headers),
+            is_admin_route: call.path.starts_with("/admin/"),
+            body,
+            endpoint: endpoint.to_string(),
+            sent,
+            received: Moment::now(),
         })
     }
-}
-
-async fn read(
-    response: Response<Incoming>,
-    endpoint: &Endpoint,
-    call: &Call,
-    sent: Moment,
-) -> Result<Reply, TransportError> {
-    let (head, body) = response.into_parts();
-    let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| TransportError::Broken(root_cause(error.as_ref())))?;
-    let body = body.to_bytes();
-    reserved_names::check(&body).map_err(TransportError::Broken)?;
-    Ok(Reply {
-        status: head.status.as_u16(),
-        retry_after: retry_after(&head.headers),
-        date: date(&head.headers),
-        location: location(&head.headers),
-        is_admin_route: call.path.starts_with("/admin/"),
-        body,
-        endpoint: endpoint.to_string(),
-        sent,
-        received: Moment::now(),
-    })
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {

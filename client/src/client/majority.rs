@@ -30,6 +30,8 @@ enum Health {
     Usable,
     Unready,
     Silent(Error),
+    /// The node belongs to another cluster, and refuses the client's requests.
+    Foreign(Error),
 }
 
 /// Resolves to an error if no node is ready in the first 3 s of a call. Otherwise never resolves.
@@ -71,11 +73,15 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
         });
     }
     let (mut answered, mut silent) = (Vec::new(), Vec::new());
-    let mut connect_error = None;
+    let (mut connect_error, mut foreign) = (None, None);
     while let Some(Ok((endpoint, health))) = watches.join_next().await {
         match health {
             Health::Usable => return Ok(()),
             Health::Unready => answered.push(endpoint),
+            Health::Foreign(error) => {
+                silent.push(format!("{endpoint} (belongs to another cluster)"));
+                foreign = Some(error);
+            }
             Health::Silent(error) => {
                 connect_error = connect_error.into_iter().chain(error.connect_error()).min();
                 let why = error.cause();
@@ -84,6 +90,9 @@ async fn watch(nodes: &NodePool, end: Moment) -> Result<(), Error> {
                 silent.push(format!("{endpoint} ({why})"));
             }
         }
+    }
+    if let Some(error) = foreign.filter(|_| answered.is_empty()) {
+        return Err(error);
     }
     answered.sort();
     silent.sort();
@@ -118,7 +127,8 @@ async fn health(transport: &Transport, endpoint: &Endpoint, timeout: Duration) -
     };
     match failure.error {
         Error::Refused(problem) => match problem.code {
-            Code::NotReady | Code::NoLeader | Code::Stopping => Health::Unready,
+            Code::NotReady | Code::NoLeader | Code::NoCluster | Code::Stopping => Health::Unready,
+            Code::WrongCluster => Health::Foreign(Error::Refused(problem)),
             _ => Health::Usable,
         },
         error => Health::Silent(error),

@@ -1,4 +1,4 @@
-//! Reads that ask one node, without retries or failover.
+//! Reads that ask one node, without retries or failover. The node may belong to any cluster.
 
 use std::time::SystemTime;
 
@@ -72,6 +72,7 @@ impl Client {
         let mut call = Call::get(path);
         // A load balancer that forwards connections can then choose another node for the next call.
         call.closes = true;
+        call.is_for_any_cluster = true;
         let timeout = self.nodes.response_timeout;
         let outcome = self.nodes.transport.send(endpoint, &call, timeout);
         match classify(outcome.await?, endpoint) {

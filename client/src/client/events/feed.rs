@@ -94,7 +94,8 @@ impl Feed {
         }
     }
 
-    /// Forwards the events of one connection, until it closes or is silent.
+    /// Forwards the events of one connection, until it closes, is silent, or the client has moved
+    /// on to another cluster.
     async fn read(&mut self, mut download: Download) -> Result<(), Error> {
         let endpoint = download.endpoint.to_string();
         let unexpected = |why| Error::UnexpectedResponse {
@@ -112,6 +113,9 @@ impl Feed {
                 }
                 _ => return Ok(()),
             };
+            if (self.client.nodes.transport.cluster).has_left(download.cluster) {
+                return Ok(());
+            }
             unread.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(end) = unread.iter().position(|byte| *byte == b'\n') {
                 let event = parse(&unread.split_to(end + 1)).map_err(unexpected)?;

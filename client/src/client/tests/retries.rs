@@ -27,6 +27,7 @@ async fn a_retry_has_the_same_uuid_and_is_the_same_operation() {
     }
 }
 
+const WRONG_CLUSTER: &str = r#"{"code":"wrong_cluster"}"#;
 const EXPIRED: &str = r#"{"code":"client_expired"}"#;
 
 #[tokio::test]
@@ -49,6 +50,18 @@ async fn an_extension_is_not_sent_again_if_it_may_have_been_applied() {
         assert_eq!(extended.unwrap_err().code(), Some(&Code::OutcomeUnknown));
         assert_eq!(node.seen().len(), 1);
     }
+}
+
+/// After a restore: the old nodes are down, and the new cluster has no record of the client.
+#[tokio::test]
+async fn an_extension_that_missed_the_cluster_is_sent_again() {
+    let extended = r#"{"extended":true,"message":null,"fencingToken":42,"expiresIn":5000}"#;
+    let steps = vec![Step::Answer(409, EXPIRED), Step::Answer(200, extended)];
+    let node = Node::new(steps).await;
+    let foreign = Node::new([421; 2].map(|s| Step::Answer(s, WRONG_CLUSTER)).into()).await;
+    let urls = ["http://127.0.0.1:1", &foreign.url, &node.url];
+    let client = Client::new(urls, "evk_test").unwrap().in_order();
+    client.extend("k", "u", 1_000).await.unwrap();
 }
 
 /// It finds the grant of its uuid.
