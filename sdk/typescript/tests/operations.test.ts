@@ -152,6 +152,14 @@ describe('an operation of an expired client', () => {
     expect(new Set(clients(node)).size).toBe(3);
   });
 
+  test('counts no attempt that missed the cluster', async () => {
+    vi.spyOn(Math, 'random').mockReturnValue(0);
+    const { node } = await answering(problem(421, 'wrong_cluster'), expired);
+    // No process listens at the first address.
+    await calls.extend(new Evermind({ apiKey, endpoint: ['http://127.0.0.1:1', node.url] }));
+    expect(node.seen).toHaveLength(3);
+  });
+
   test('does not open the old client again', async () => {
     const node = await scripted(async (seen, nth) => {
       if (nth > 2) return willing(seen);

@@ -23,6 +23,7 @@ const CODES: [string, string][] = [
   ['not_ready', 'UnavailableError'],
   ['restoring', 'UnavailableError'],
   ['stopping', 'UnavailableError'],
+  ['wrong_cluster', 'UnavailableError'],
   ['unreachable', 'UnavailableError'],
   ['outcome_unknown', 'OutcomeUnknownError'],
   ['invalid_request', 'InvalidRequestError'],

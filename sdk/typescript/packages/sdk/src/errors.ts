@@ -86,9 +86,10 @@ export class AuthError extends EvermindError {}
 /** Too many requests, waits, locks or operations (`rate_limited`, `limit_reached`). */
 export class RateLimitedError extends EvermindError {}
 /**
- * The cluster is unavailable. With `no_leader`, `not_ready`, `restoring` or `stopping`, the request
- * had no effect. With `unreachable`, no node responded, and a request that was sent before its
- * connection broke may have taken effect.
+ * The cluster is unavailable. With `no_leader`, `not_ready`, `restoring`, `stopping` or
+ * `wrong_cluster` (only nodes of an older cluster responded), the request had no effect. With
+ * `unreachable`, no node responded, and a request that was sent before its connection broke may
+ * have taken effect.
  */
 export class UnavailableError extends EvermindError {}
 /** The request may or may not have taken effect (`outcome_unknown`). */
@@ -138,6 +139,7 @@ const BY_CODE: Record<string, typeof EvermindError> = {
   not_ready: UnavailableError,
   restoring: UnavailableError,
   stopping: UnavailableError,
+  wrong_cluster: UnavailableError,
   unreachable: UnavailableError,
   outcome_unknown: OutcomeUnknownError,
   invalid_request: InvalidRequestError,
@@ -155,7 +157,9 @@ const BY_CODE: Record<string, typeof EvermindError> = {
  * request can be retried.
  */
 export function isNothingDone(error: EvermindError | undefined): boolean {
-  return ['no_leader', 'not_ready', 'restoring', 'stopping', 'internal'].includes(error?.code ?? '');
+  return ['no_leader', 'not_ready', 'restoring', 'stopping', 'wrong_cluster', 'internal'].includes(
+    error?.code ?? '',
+  );
 }
 
 /** Creates an error of the class for its code. */

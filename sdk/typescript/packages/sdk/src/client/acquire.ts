@@ -129,11 +129,14 @@ export async function abandon(
 
 /**
  * Returns true if the request may have taken effect despite the error. A proxy may have replaced
- * the response, and 429 and 503 do not rule out that an earlier attempt succeeded.
+ * the response, and 421, 429 and 503 do not rule out that an earlier attempt succeeded.
  */
 export function isUnsure(error: EvermindError | undefined): boolean {
   const status = error?.status ?? 0;
-  return error !== undefined && (status < 400 || status >= 500 || status === 429 || status === 408);
+  return (
+    error !== undefined &&
+    (status < 400 || status >= 500 || status === 429 || status === 421 || status === 408)
+  );
 }
 
 /** Adds the lock and its holder to the message of a refusal that concerns the lock. */

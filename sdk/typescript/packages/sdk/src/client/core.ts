@@ -142,5 +142,5 @@ export function bodyOf({ body, error, softened }: Reply): unknown {
 function isTemporary(error: unknown): error is EvermindError {
   if (!EvermindError.is(error) || InvalidRequestError.is(error)) return false;
   const { code, status = 500 } = error as EvermindError;
-  return status >= 429 || status === 408 || code === 'lock_held' || code === 'grant_ended';
+  return status >= 429 || status === 421 || status === 408 || code === 'lock_held' || code === 'grant_ended';
 }

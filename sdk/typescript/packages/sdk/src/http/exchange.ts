@@ -136,8 +136,8 @@ export function isTemporary({ reply, error }: Outcome): boolean {
   const status = error?.status ?? 0;
   if (reply?.foreign && error?.code !== 'redirected')
     return status >= 500 || status === 429 || status === 408;
-  // 410: another node may still have the events.
-  return [410, 429, 503, 504].includes(status);
+  // 410: another node may still have the events. 421: it may belong to the client's cluster.
+  return [410, 421, 429, 503, 504].includes(status);
 }
 
 /** Parses the response of the endpoint `url` to a request that was sent at `sent`. */

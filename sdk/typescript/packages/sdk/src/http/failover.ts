@@ -33,6 +33,8 @@ const HEDGE = 1_000;
 const SETBACK = 40_000;
 /** The time in ms for which a replaced request of a wait stays open. */
 const HANDOVER = 1_000;
+/** The longest pause in ms of a waiting acquire in a hold-off, which an operator may end early. */
+const HOLD_OFF_POLL = 5_000;
 
 export const JSON_TYPE = { 'Content-Type': 'application/json' };
 
@@ -66,7 +68,8 @@ export async function failover(
   claim?: () => boolean,
 ): Promise<Reply> {
   const { endpoints } = route;
-  const { window = 0, windowMax, grace = GRACE, hedge = HEDGE } = call;
+  const { window = 0, grace = GRACE, hedge = HEDGE } = call;
+  let { windowMax } = call;
   const limit = Math.min(window + grace, SLICE);
   const { method, path, once, onLate } = call;
   const type = call.body && JSON_TYPE;
@@ -85,6 +88,8 @@ export async function failover(
   // The number of attempts with this operation number, and whether any may have taken effect.
   let tries = 0;
   let uncertain = false;
+  // True if an earlier attempt may have reached the cluster. After a restore, the first ones do not.
+  let reached = false;
   // True if the call may have taken effect under a client id whose record has expired.
   let forgotten = false;
   // The last failure of each node, because the final error may not be the root cause.
@@ -98,7 +103,7 @@ export async function failover(
   for (let hedges = 0; ;) {
     if (windowMax && (!part || isDue(part))) {
       part = nextPart(start + window, windowMax);
-      body = JSON.stringify({ ...call.body, ...part.retries });
+      body = JSON.stringify({ ...call.body, retryJitter: undefined, ...part.retries });
       operation?.renew();
     }
     scope.throwIfAborted();
@@ -190,17 +195,26 @@ export async function failover(
     // True if the request had no effect. A proxy's 503 does not prove that.
     const undone = expired || limited || isNothingDone(error) || wasNeverSent(error);
     uncertain ||= stale || !undone;
+    // Time in the hold-off after a restore counts as waiting, not as failing.
+    let poll: number | undefined;
+    if (error?.code === 'restoring' && now - start < window) {
+      poll = Math.min(Math.max(error.retryAfter ?? 0, 1_000), HOLD_OFF_POLL, start + window - now);
+      retries.waited();
+      // The next request waits only for the time that is left.
+      windowMax ??= window;
+      part = undefined;
+    }
     // Honour Retry-After only if it applies to every node: a 429 is about the client, and a
     // restored cluster refuses everywhere. Other errors are about one node.
     const least = limited || error?.code === 'restoring' ? (error.retryAfter ?? 0) : 0;
     const wait =
       once && !undone
         ? undefined
-        : retries.failed(attempt.sent.monotonic, now, cut || broken, least, Math.random());
+        : retries.failed(attempt.sent.monotonic, now, cut || broken, poll ?? least, Math.random());
     if (expired) {
       operation?.restart();
       // An extension must not be applied twice. A uuid acquires and releases a lock only once.
-      if (wait === undefined || (path === '/lock/extend' && (uncertain || tries > 1))) {
+      if (wait === undefined || (path === '/lock/extend' && (uncertain || reached))) {
         throw errorOf('the outcome of an earlier attempt is unknown', {
           code: 'outcome_unknown',
           cause: error,
@@ -209,7 +223,8 @@ export async function failover(
       forgotten ||= uncertain;
       older = undefined;
       tries = 0;
-    }
+      reached = false;
+    } else reached ||= error?.status !== 421 && !wasNeverSent(error);
     const failure = error ?? unanswered();
     (setbacks ??= new Map()).delete(base);
     if (wait !== undefined) {

@@ -3,6 +3,7 @@ import { type EvermindError, errorOf } from '../errors.js';
 import { onAbort, reasonOf } from '../timers.js';
 import { Batcher } from './batch.js';
 import type { Call, Retry } from './call.js';
+import { inOneCluster } from './cluster.js';
 import { Endpoints } from './endpoints.js';
 import { type Fetch, type Reply } from './exchange.js';
 import { JSON_TYPE, type Route, failover } from './failover.js';
@@ -49,7 +50,7 @@ export class Transport {
     const endpoints = new Endpoints(endpoint ?? undefined);
     if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
     const sender = !fetch && native ? native() : overFetch(fetch);
-    const { send } = new Batcher(sender, { ...headers, ...JSON_TYPE });
+    const { send } = new Batcher(inOneCluster(sender), { ...headers, ...JSON_TYPE });
     this.#route = { endpoints, headers, send, onRetry };
     this.#tenant = JSON.stringify([endpoint, headers]);
     this.#needsGlobalFetch = !fetch && !native;
