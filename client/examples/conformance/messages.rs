@@ -80,7 +80,9 @@ impl From<Error> for Failure {
             (_, "licence_inactive") => "licence",
             (_, "rate_limited" | "limit_reached") => "rate_limited",
             (Error::Unreachable { .. } | Error::Unavailable { .. }, _)
-            | (_, "no_leader" | "not_ready" | "restoring" | "stopping") => "unavailable",
+            | (_, "no_leader" | "not_ready" | "restoring" | "stopping" | "wrong_cluster") => {
+                "unavailable"
+            }
             (Error::MaybeCreated { .. }, _) | (_, "outcome_unknown") => "unknown_outcome",
             (Error::Reentrant { .. }, _)
             | (

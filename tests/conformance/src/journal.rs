@@ -72,7 +72,7 @@ impl Journal {
         let line = |entry: &Value| {
             let text = match entry["target"].as_str() {
                 Some(target) => {
-                    "op request endpoint header rule status answered closed body response"
+                    "op request endpoint cluster header rule status answered closed body response"
                         .split(' ')
                         .filter_map(|field| Some(format!(" {field}={}", entry.get(field)?)))
                         .fold(target.to_owned(), |text, field| text + &field)

@@ -179,17 +179,24 @@ impl Shared {
         to_client: &mut OwnedWriteHalf,
     ) -> Result<()> {
         sleep(Duration::from_millis(rule.delay_request)).await;
+        if let Some(refusal) = rule.wrong_cluster(operations.request.cluster()) {
+            let refusal = Message::of_reply(&refusal);
+            return self.respond(operations, rule, refusal, to_client).await;
+        }
         match (rule.then, &rule.reply) {
             (Some(Action::DropRequest), _) => bail!("dropped"),
             (Some(Action::Hang), _) => pending().await,
             (None, Some(reply)) => {
-                return (self.respond(operations, &Message::of_reply(reply), to_client)).await;
+                return (self.respond(operations, rule, Message::of_reply(reply), to_client)).await;
             }
             _ => {}
         }
         let mut node = BufReader::new(TcpStream::connect(node).await?);
         let mut response = Message::ok(&json!([]));
-        if let Some(request) = operations.for_node() {
+        if let Some(mut request) = operations.for_node() {
+            if rule.cluster.is_some() {
+                request.set_cluster("-");
+            }
             node.write_all(&request.bytes("keep-alive")).await?;
             response = Message::read(&mut node).await?;
         }
@@ -208,26 +215,33 @@ impl Shared {
             }
             _ => {}
         }
-        self.respond(operations, &response, to_client).await?;
+        let is_stream = response.is_stream();
+        self.respond(operations, rule, response, to_client).await?;
+        if !is_stream {
+            return Ok(());
+        }
         // A stream lasts until either side closes its connection.
-        while response.is_stream() {
+        loop {
             let bytes = node.fill_buf().await?.to_vec();
             ensure!(!bytes.is_empty(), "closed");
             node.consume(bytes.len());
             self.hang_if_frozen(operations).await;
             to_client.write_all(&bytes).await?;
         }
-        Ok(())
     }
 
     async fn respond(
         &self,
         operations: &Operations,
-        response: &Message,
+        rule: &Rule,
+        mut response: Message,
         to: &mut OwnedWriteHalf,
     ) -> Result<()> {
+        if let Some(cluster) = &rule.cluster {
+            response.set_cluster(cluster);
+        }
         self.hang_if_frozen(operations).await;
-        for (index, mut result) in operations.client_results(response) {
+        for (index, mut result) in operations.client_results(&response) {
             self.journal.note(index, "status", result["status"].take());
         }
         self.note_time(operations, "answered");

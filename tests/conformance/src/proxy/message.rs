@@ -17,6 +17,8 @@ const BATCH_OPS: [(&str, &str); 4] = [
     ("keepAlive", "/v1/sessions/keepalive"),
 ];
 
+const CLUSTER: &str = "evermind-cluster";
+
 /// A request or a response.
 #[derive(Clone)]
 pub(super) struct Message {
@@ -71,6 +73,19 @@ impl Message {
     fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|header| header.0 == name);
         found.map(|header| header.1.as_str())
+    }
+
+    /// Returns the id of the cluster that a request names.
+    pub(super) fn cluster(&self) -> Option<&str> {
+        self.header(CLUSTER)?.split('/').next()
+    }
+
+    /// Replaces the `Evermind-Cluster` header. `-` removes it.
+    pub(super) fn set_cluster(&mut self, value: &str) {
+        self.headers.retain(|(name, _)| name != CLUSTER);
+        if value != "-" {
+            self.headers.push((CLUSTER.to_owned(), value.to_owned()));
+        }
     }
 
     /// The target of a request, or the status of a response.
@@ -130,7 +145,7 @@ impl Message {
         let entry = |path: &str, body: &Value, batched: bool, number: Option<(&str, &str)>| {
             let entry = json!({
                 "endpoint": endpoint, "target": target, "path": path, "query": query,
-                "body": body, "batched": batched,
+                "body": body, "batched": batched, "cluster": self.cluster(),
             });
             with_number(entry, number)
         };

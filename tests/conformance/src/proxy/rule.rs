@@ -28,6 +28,9 @@ pub(crate) struct Rule {
     pub(crate) patch: Map<String, Value>,
     /// Closes the connection after this time without a response, in ms.
     pub(crate) cut_after: Option<u64>,
+    /// Acts as a node of the cluster `ID/FIRST`: refuses a request that names another cluster, and
+    /// puts this value into the response. With `-`, acts as a release without `Evermind-Cluster`.
+    pub(crate) cluster: Option<String>,
 }
 
 #[derive(Deserialize, Clone, Copy, PartialEq)]
@@ -59,6 +62,20 @@ pub(crate) struct Reply {
     /// Answers a whole batch, even if the body is a JSON object.
     #[serde(default)]
     pub(crate) whole: bool,
+}
+
+impl Rule {
+    /// Returns the refusal of a request that names the cluster `named`, if the rule acts as another.
+    pub(super) fn wrong_cluster(&self, named: Option<&str>) -> Option<Reply> {
+        let (own, _) = self.cluster.as_ref()?.split_once('/')?;
+        (named? != own).then(|| Reply {
+            status: 421,
+            code: Some("wrong_cluster".to_owned()),
+            body: Value::Null,
+            headers: BTreeMap::new(),
+            whole: true,
+        })
+    }
 }
 
 impl Reply {
