@@ -1,6 +1,8 @@
 //! Backups: `evermind backup`, `evermind restore` and `evermind cluster recover`.
 
 mod aside;
+mod hold_off;
+mod list;
 mod recover;
 mod report;
 mod restore;
@@ -23,15 +25,20 @@ use crate::cli::output;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
-use evermind_server::backup::{NewFile, incomplete, store_from_stdin};
+use evermind_server::backup::{Bucket, Store, receive, scan, store_from_stdin};
+use tokio::runtime::Runtime;
 
+pub(crate) use hold_off::{Args as EndHoldOffArgs, run as end_hold_off};
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
 pub(crate) use restore::{Args as RestoreArgs, run as restore};
 
-/// Save, inspect and verify cluster backups
+/// Save, list, inspect and verify cluster backups
 ///
 /// A backup is a point-in-time copy of all locks, licences and key hashes. Store it where only
 /// operators can read it. `evermind restore` creates a new cluster from a backup.
+///
+/// For S3-compatible storage, use `s3://BUCKET/KEY` as the file, and set `AWS_ACCESS_KEY_ID`,
+/// `AWS_SECRET_ACCESS_KEY`, and `AWS_REGION` or `AWS_ENDPOINT_URL`. `AWS_CA_BUNDLE` names a private CA.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
@@ -44,14 +51,22 @@ enum Command {
     /// Save a backup of the running cluster
     ///
     /// The backup is written to a temporary file, verified, and then renamed to FILE. An existing
-    /// FILE is replaced only if it is a regular file. If FILE is -, the backup is verified in
-    /// memory and then written to stdout.
+    /// FILE is replaced only if it is a regular file. If FILE is - or a URL, the backup is verified
+    /// in memory and then written to stdout or uploaded.
     #[command(verbatim_doc_comment)]
     Save {
-        /// Output file, or - for stdout
+        /// Output file, `s3://BUCKET/KEY`, or - for stdout
         file: PathBuf,
         #[command(flatten)]
         connection: AdminConnection,
+        #[arg(long, help = JSON)]
+        json: bool,
+    },
+    /// List the backups in a directory or a bucket, oldest first
+    List {
+        /// Directory, or `s3://BUCKET/PREFIX`
+        #[arg(env = "EVERMIND_BACKUP_DIR")]
+        dir: PathBuf,
         #[arg(long, help = JSON)]
         json: bool,
     },
@@ -70,9 +85,12 @@ enum Command {
     /// Internal to scheduled backups: saves the backup that a node writes to stdin
     #[command(hide = true)]
     Store { keep: usize, file: PathBuf },
+    /// Internal to scheduled backups: finds the newest backup of a cluster
+    #[command(hide = true)]
+    Scan { cluster: u128, dir: PathBuf },
 }
 
-const FILE: &str = "Backup file, or - for stdin";
+const FILE: &str = "Backup file, s3://BUCKET/KEY, or - for stdin";
 const JSON: &str = "Print the result as JSON";
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -82,12 +100,17 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             connection,
             json,
         } => {
-            let client = connection.client()?;
+            let (client, runtime) = (connection.client()?, single_threaded()?);
+            let chunks = download(&client, &runtime);
             if file.as_os_str() == "-" {
-                return single_threaded()?.block_on(save_to_stdout(&client, *json));
+                return save_to_stdout(chunks, *json);
             }
-            single_threaded()?.block_on(save(&client, file))?;
-            Summary::of_header(file, &open(file)?)?.print(*json)
+            Summary::of_header(file, &Store::of(file)?.save(file, chunks)?)?.print(*json)
+        }
+        Command::List { dir, json } => list::run(dir, *json),
+        Command::Scan { cluster, dir } => {
+            output::line(&scan(dir, *cluster)?)?;
+            Ok(ExitCode::SUCCESS)
         }
         Command::Store { keep, file } => store_from_stdin(file, *keep),
         Command::Inspect { file, json } => Summary::of_file(file)?.print(*json),
@@ -100,38 +123,46 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
 }
 
-async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
-    let mut file = NewFile::create(path)?;
-    let mut backup = client.backup().await.map_err(to_failure)?;
-    while let Some(bytes) = backup.next().await.map_err(to_failure)? {
-        file.write(&bytes)?;
-    }
-    file.finish()
+/// Returns the chunks of a new backup. The download starts when the first chunk is read.
+fn download(
+    client: &Client,
+    runtime: &Runtime,
+) -> impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>> {
+    let mut started = None;
+    std::iter::from_fn(move || {
+        let chunk = runtime.block_on(async {
+            match &mut started {
+                None => started.insert(client.backup().await?).next().await,
+                Some(backup) => backup.next().await,
+            }
+        });
+        chunk.map_err(to_failure).transpose()
+    })
 }
 
-async fn save_to_stdout(client: &Client, json: bool) -> Result<ExitCode, Failure> {
+fn save_to_stdout(
+    chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>>,
+    json: bool,
+) -> Result<ExitCode, Failure> {
     if json || io::stdout().is_terminal() {
         return Err(Failure::usage(
             "cannot write a backup to a terminal, or to stdout with --json",
         )
         .hint("redirect stdout: `evermind backup save - > FILE`; with `docker exec`, omit -t"));
     }
-    let (mut backup, mut bytes) = (client.backup().await.map_err(to_failure)?, Vec::new());
-    while let Some(more) = backup.next().await.map_err(to_failure)? {
-        bytes.extend_from_slice(&more);
-        if bytes.len() as u64 > SNAPSHOT_BYTES_MAX {
-            return Err(incomplete(&io::Error::from(io::ErrorKind::FileTooLarge)));
-        }
+    let backup = receive(chunks)?;
+    let unreadable = |error: io::Error| damaged(Path::new("-"), &error);
+    for chunk in backup.chunks(1 << 20).map_err(unreadable)? {
+        output::unescaped(&chunk.map_err(unreadable)?)?;
     }
-    let verified = BackupFile::from_bytes(bytes.clone()).and_then(|backup| backup.verify());
-    verified.map_err(|error| incomplete(&error))?;
-    output::unescaped(&bytes)?;
-    say!("wrote a verified backup of {} bytes to stdout", bytes.len());
+    let bytes = backup.bytes().map_err(unreadable)?;
+    say!("wrote a verified backup of {bytes} bytes to stdout");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Opens a backup. A pipe is buffered in memory, because a backup is read more than once.
-fn open(path: &Path) -> Result<BackupFile, Failure> {
+/// Opens the backup in a file, at `s3://BUCKET/KEY`, or on stdin for `-`. An object or a pipe is
+/// buffered in memory, because a backup is read more than once. Must not run on an async runtime.
+pub(crate) fn open(path: &Path) -> Result<BackupFile, Failure> {
     fn from_stream(stream: impl Read) -> Result<BackupFile, SnapshotError> {
         let mut bytes = Vec::new();
         stream.take(SNAPSHOT_BYTES_MAX).read_to_end(&mut bytes)?;
@@ -139,6 +170,8 @@ fn open(path: &Path) -> Result<BackupFile, Failure> {
     }
     let opened = if path.as_os_str() == "-" {
         from_stream(io::stdin())
+    } else if let Some(bucket) = Bucket::of(path)? {
+        BackupFile::from_bytes(bucket.download(path)?)
     } else if path.is_file() {
         BackupFile::open(path)
     } else {

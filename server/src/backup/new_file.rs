@@ -16,7 +16,7 @@ pub(super) const UNFINISHED: &str = ".unfinished";
 const SYNC_EVERY_BYTES: usize = 2 << 20;
 
 /// A temporary file that is renamed to its final path when complete, or deleted on drop.
-pub struct NewFile {
+pub(super) struct NewFile {
     path: PathBuf,
     unfinished: PathBuf,
     file: File,
@@ -27,7 +27,7 @@ pub struct NewFile {
 impl NewFile {
     /// Creates `<path>.unfinished` with mode 0600, because a backup contains the hashes of all
     /// keys. Fails on an I/O error, or if either path exists and is not a regular file.
-    pub fn create(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(UNFINISHED);
         let unfinished = PathBuf::from(unfinished);
@@ -58,7 +58,7 @@ impl NewFile {
     }
 
     /// Appends bytes to the file, and syncs it after every 2 MiB. Fails on an I/O error.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let mut written = self.file.write_all(bytes);
         self.unsynced_bytes += bytes.len();
         if self.unsynced_bytes >= SYNC_EVERY_BYTES {
@@ -69,7 +69,7 @@ impl NewFile {
     }
 
     /// Syncs the file and renames it to its final path. Fails on an I/O error or an invalid backup.
-    pub fn finish(mut self) -> Result<(), Failure> {
+    pub(super) fn finish(mut self) -> Result<(), Failure> {
         let synced = self.file.sync_all();
         synced.map_err(|error| failed(&self.path, &error))?;
         let verified = BackupFile::open(&self.unfinished).and_then(|backup| backup.verify());
@@ -103,7 +103,7 @@ impl Drop for NewFile {
 }
 
 /// Returns the error for a downloaded backup that fails verification.
-pub fn incomplete(error: &dyn std::error::Error) -> Failure {
+pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
     Failure::caused_by("the downloaded backup is incomplete", error)
         .hint("nothing was saved: try again, or select another node with --url")
 }

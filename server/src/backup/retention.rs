@@ -1,29 +1,32 @@
-//! Retention of scheduled backups. Several clusters may share a backup directory.
+//! Retention of scheduled backups. Several clusters may share a directory or a bucket.
 
-use std::io;
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use data_encoding::HEXLOWER;
+use evermind_process::exit::Failure;
 use evermind_storage::data_dir::ClusterId;
-use evermind_storage::state_machine::BackupFile;
+use evermind_storage::state_machine::BackupHeader;
 
 use super::new_file::UNFINISHED;
+use super::store::{Entry, Store};
 
 const PREFIX: &str = "evermind-";
 const SUFFIX: &str = ".backup";
 /// The timestamp pattern in file names: ISO 8601 basic, because some file systems forbid colons.
 const TIME: &str = "00000000T000000Z";
+/// A file may be dated this far in the future, because its server has another clock. S3 accepts
+/// requests with the same skew.
+const SKEW_MAX: Duration = Duration::from_mins(15);
 
-/// Names, lists and deletes the scheduled backups of one cluster. Ignores all other files.
-#[derive(Debug, Clone)]
-pub(super) struct Retention {
-    pub(super) dir: PathBuf,
+/// Names, finds and deletes the scheduled backups of one cluster. Ignores all other files.
+pub(super) struct Retention<'a> {
+    pub(super) dir: &'a Path,
     pub(super) cluster: ClusterId,
-    pub(super) keep: usize,
 }
 
-impl Retention {
+impl Retention<'_> {
     pub(super) fn path(&self, now: SystemTime) -> PathBuf {
         let time = humantime::format_rfc3339_seconds(now).to_string();
         let time = time.replace([':', '-'], "");
@@ -35,55 +38,70 @@ impl Retention {
         format!("-{}{SUFFIX}", HEXLOWER.encode(&self.cluster[..4]))
     }
 
-    /// Returns the time of the newest backup, or else the directory's creation time. Blocks on I/O.
-    pub(super) fn last_saved(&self) -> Option<SystemTime> {
-        let backups = self.backups().ok()?;
-        match backups.last() {
-            Some(newest) => newest.metadata().ok()?.modified().ok(),
-            None => self.dir.metadata().ok()?.created().ok(),
-        }
-    }
-
-    /// Deletes unfinished and old backups, keeping `keep` backups including `saved`. Blocks on I/O.
-    pub(super) fn delete_old(&self, saved: &Path) -> io::Result<()> {
-        let mut old = self.backups()?;
-        old.retain(|path| path != saved);
-        old.truncate((old.len() + 1).saturating_sub(self.keep));
-        old.extend(self.files(&[&(self.ending() + UNFINISHED)])?);
-        old.iter().try_for_each(std::fs::remove_file)
-    }
-
-    /// Lists this cluster's backups, oldest first. Sorts by log index, as clocks can be wrong.
-    fn backups(&self) -> io::Result<Vec<PathBuf>> {
-        // Version 0.1.0 did not put the cluster id in file names.
-        let files = self.files(&[&self.ending(), SUFFIX])?;
-        let own = files.into_iter().filter_map(|path| {
-            let backup = BackupFile::open(&path).ok()?;
-            let header = backup.header();
-            let index = header.state.last_applied.map(|last| last.index);
-            (header.cluster == self.cluster).then_some((index, path))
-        });
-        let mut own: Vec<_> = own.collect();
-        own.sort();
-        Ok(own.into_iter().map(|(_, path)| path).collect())
-    }
-
-    /// Lists the regular files named `PREFIX`, a timestamp, and one of `endings`.
-    fn files(&self, endings: &[&str]) -> io::Result<Vec<PathBuf>> {
-        let mut files = Vec::new();
-        for entry in std::fs::read_dir(&self.dir)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            let rest = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
-            let Some((time, ending)) = rest.and_then(|rest| rest.split_at_checked(TIME.len()))
-            else {
-                continue;
-            };
-            let is_time = time.replace(|c: char| c.is_ascii_digit(), "0") == TIME;
-            if is_time && endings.contains(&ending) && entry.file_type()?.is_file() {
-                files.push(entry.path());
+    /// Returns the time at which the newest backup was saved. Skips files that are dated in the
+    /// future, which would silence the stale-backup alert.
+    pub(super) fn last_saved(&self, store: &Store) -> Result<Option<SystemTime>, Failure> {
+        let (mut files, now) = (store.list(self.dir)?, SystemTime::now());
+        files.retain(|file| file.modified <= now + SKEW_MAX);
+        files.sort_by_key(|file| Reverse(file.modified));
+        for file in files {
+            if self.own_header(store, &file)?.is_some() {
+                return Ok(Some(file.modified.min(now)));
             }
         }
-        Ok(files)
+        Ok(None)
     }
+
+    /// Deletes unfinished and old backups, keeping `keep` backups including `saved`. Deletes
+    /// nothing unless the store lists `saved` with its full size of `saved_bytes`.
+    pub(super) fn delete_old(
+        &self,
+        store: &Store,
+        (saved, saved_bytes): (&Path, u64),
+        keep: usize,
+    ) -> Result<(), Failure> {
+        let files = store.list(self.dir)?;
+        let (new, others): (Vec<_>, Vec<_>) = files.iter().partition(|file| file.path == saved);
+        if !new.iter().any(|file| file.bytes == saved_bytes) {
+            let saved = saved.display();
+            return Err(Failure::new(format!(
+                "{saved} was written, but is missing or incomplete"
+            )));
+        }
+        let mut old = Vec::new();
+        for file in &others {
+            if let Some(header) = self.own_header(store, file)? {
+                old.push((header.state.last_applied.map(|last| last.index), &file.path));
+            }
+        }
+        // By log index, as clocks can be wrong.
+        old.sort();
+        old.truncate((old.len() + 1).saturating_sub(keep));
+        let unfinished = self.ending() + UNFINISHED;
+        let unfinished = others
+            .iter()
+            .filter(|file| ending(file) == Some(&unfinished));
+        let mut paths = old
+            .iter()
+            .map(|(_, path)| *path)
+            .chain(unfinished.map(|file| &file.path));
+        paths.try_for_each(|path| store.delete(path))
+    }
+
+    /// Returns the header of `file` if it is a scheduled backup of this cluster.
+    fn own_header(&self, store: &Store, file: &Entry) -> Result<Option<BackupHeader>, Failure> {
+        // Version 0.1.0 did not put the cluster id in file names.
+        if !ending(file).is_some_and(|ending| ending == self.ending() || ending == SUFFIX) {
+            return Ok(None);
+        }
+        let header = store.header(file)?.ok();
+        Ok(header.filter(|header| header.cluster == self.cluster))
+    }
+}
+
+/// Returns the rest of a file name that starts with `PREFIX` and a timestamp.
+fn ending(file: &Entry) -> Option<&str> {
+    let rest = file.path.file_name()?.to_str()?.strip_prefix(PREFIX)?;
+    let (time, ending) = rest.split_at_checked(TIME.len())?;
+    (time.replace(|c: char| c.is_ascii_digit(), "0") == TIME).then_some(ending)
 }

@@ -1,4 +1,8 @@
 //! Scheduled backups, which the leader writes.
+//!
+//! A node scans the backup directory when it starts, when it becomes the leader, and at each
+//! interval in which it does not lead. So the leader knows the newest backup in a shared directory
+//! or a bucket, whichever node saved it, and a follower with wrong settings is reported early.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -11,13 +15,15 @@ use evermind_raft::api::Role;
 use evermind_raft::node::Node;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::retention::Retention;
-use super::store;
+use super::{bucket, child};
 use crate::at_least::AtLeast;
 
 const EVERY: Duration = Duration::from_hours(1);
+/// Keeps the addition of an interval to an `Instant` from overflowing.
+const EVERY_MAX: Duration = Duration::from_hours(24 * 3_650);
 const KEEP: u32 = 48;
 /// Delay before the first backup. It is short, so that a misconfiguration shows up early.
 const FIRST_AFTER: Duration = Duration::from_mins(1);
@@ -47,6 +53,7 @@ impl Schedule {
             }
             return Ok(None);
         };
+        bucket::parse(&dir)?;
         let keep = keep.map_or(KEEP, NonZeroU32::get);
         Ok(Some(Self {
             dir,
@@ -57,58 +64,68 @@ impl Schedule {
 
     /// Runs until the node stops. A failed backup is logged and counted, but not retried early.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
-        let retention = Retention {
-            dir: self.dir.clone(),
-            cluster: node.cluster_id(),
-            keep: self.keep,
-        };
         let worker = Worker::new();
-        let report = |failure: Failure| {
-            gauges.count_backup_failure();
+        let report = |result: Result<(), Failure>| {
+            gauges.record_backup_attempt(result.is_ok());
+            let Err(failure) = result else { return };
             tracing::warn!(
                 dir = %self.dir.display(), error = %failure.message,
                 "scheduled backup failed; hint: {}",
                 failure.hint.as_deref().unwrap_or("the next backup runs as scheduled")
             );
         };
-        // Neither a restart nor a file dated in the future may silence the stale-backup alert.
-        let (scanned, now) = (retention.clone(), SystemTime::now());
-        let last = worker.run(SCAN_TIMEOUT, move || Ok(scanned.last_saved()));
-        let last = last.await.map_err(report).ok().flatten();
-        gauges.set_backup(last.map_or(now, |last| last.min(now)), self.every);
-        let mut pause = FIRST_AFTER.min(self.every);
+        gauges.set_backup_interval(self.every);
+        report(self.scan(&node, &worker, &gauges).await);
+        // If the scan failed, the stale-backup alert counts from now.
+        gauges.expect_backups_since(SystemTime::now());
+        let (mut due, mut led_term) = (Instant::now() + FIRST_AFTER.min(self.every), 0);
         loop {
-            sleep(pause).await;
-            pause = self.every;
-            if node.status().role != Role::Leader {
-                continue;
+            let is_due = tokio::select! {
+                biased;
+                () = sleep_until(due) => true,
+                term = node.leads_after(led_term) => {
+                    led_term = term;
+                    false
+                }
+            };
+            if is_due && node.status().role == Role::Leader {
+                report(self.save(&node, &worker, Arc::clone(&gauges)).await);
+            } else {
+                report(self.scan(&node, &worker, &gauges).await);
             }
-            let saved = self.save(&node, retention.clone(), &worker, Arc::clone(&gauges));
-            saved.await.unwrap_or_else(report);
+            if is_due {
+                due = Instant::now() + self.every.min(EVERY_MAX);
+            }
         }
     }
 
-    async fn save(
-        &self,
-        node: &Node,
-        retention: Retention,
-        worker: &Worker,
-        gauges: Arc<Gauges>,
-    ) -> Result<(), Failure> {
+    async fn scan(&self, node: &Node, worker: &Worker, gauges: &Gauges) -> Result<(), Failure> {
+        let (dir, cluster) = (self.dir.clone(), node.cluster_id());
+        let scan = move || child::scan_in_child(&dir, cluster);
+        let scan = worker.run(SCAN_TIMEOUT, scan).await?;
+        gauges.set_newest_backup(scan.newest);
+        if let Some(created) = scan.created {
+            // A restart must not silence the stale-backup alert.
+            gauges.expect_backups_since(created.min(SystemTime::now()));
+        }
+        Ok(())
+    }
+
+    async fn save(&self, node: &Node, worker: &Worker, gauges: Arc<Gauges>) -> Result<(), Failure> {
         let backup = node.backup().await;
         let mut backup = backup.map_err(|error| Failure::new(error.to_string()))?;
-        let (every, runtime) = (self.every, Handle::current());
+        let (dir, cluster, now) = (&self.dir, node.cluster_id(), SystemTime::now());
+        let path = Retention { dir, cluster }.path(now);
+        let (keep, runtime) = (self.keep, Handle::current());
         let save = move || {
-            let now = SystemTime::now();
-            let path = retention.path(now);
             let chunks = std::iter::from_fn(|| runtime.block_on(backup.next()));
-            store::in_child(&path, retention.keep, chunks)?;
+            child::store_in_child(&path, keep, chunks)?;
             // Set in the job, so that a backup that finishes after its timeout still counts.
-            gauges.set_backup(now, every);
+            gauges.set_newest_backup(Some(now));
             tracing::info!(path = %path.display(), "saved a backup");
             Ok(())
         };
-        worker.run(SAVE_TIMEOUT.min(every), save).await
+        worker.run(SAVE_TIMEOUT.min(self.every), save).await
     }
 }
 
@@ -131,7 +148,8 @@ impl Worker {
         job: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let hangs = |what: String| {
-            Failure::new(what).hint("check whether the file system of --backup-dir is responding")
+            Failure::new(what)
+                .hint("check whether the file system or S3 server of --backup-dir is responding")
         };
         let permit = Arc::clone(&self.idle).try_acquire_owned();
         let permit = permit.map_err(|_| hangs("an earlier attempt is still running".to_owned()))?;

@@ -1,79 +1,131 @@
-//! The child process that writes a scheduled backup.
-//!
-//! A write to a frozen file system cannot be interrupted, not even by SIGKILL. In a thread of the
-//! node it would keep the process from exiting, and the data directory locked.
+//! The operations on backups, which are the same for a directory and a bucket.
 
-use std::io::{self, BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::time::SystemTime;
+use std::{fs, io};
 
 use evermind_process::exit::Failure;
-use evermind_storage::state_machine::BackupFile;
+use evermind_storage::state_machine::{
+    BackupFile, BackupHeader, SNAPSHOT_BYTES_MAX, SnapshotError,
+};
 
+use super::bucket::{Bucket, object_key};
 use super::new_file::{NewFile, incomplete};
-use super::retention::Retention;
 
-/// Saves a backup as `path` in a child process, and blocks until the child exits. The child also
-/// deletes the oldest backups until `keep` remain.
-pub(super) fn in_child(
-    path: &Path,
-    keep: usize,
-    mut chunks: impl Iterator<Item = impl AsRef<[u8]>>,
-) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::new(format!("cannot run the backup process: {error}"));
-    // This link points to the running binary even after an upgrade has replaced the file.
-    let mut binary = PathBuf::from("/proc/self/exe");
-    if !binary.exists() {
-        binary = std::env::current_exe().map_err(failed)?;
-    }
-    let mut command = Command::new(binary);
-    command.args(["backup", "store", "--", &keep.to_string()]);
-    command.arg(path).stdin(Stdio::piped());
-    command.stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(failed)?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // If a write fails, the child has exited and reports why.
-        let _ = chunks.try_for_each(|chunk| stdin.write_all(chunk.as_ref()));
-    }
-    let ended = child.wait_with_output().map_err(failed)?;
-    if ended.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&ended.stderr);
-    let line = |prefix: &str| {
-        let found = said.lines().find_map(|line| line.strip_prefix(prefix));
-        found.map(str::to_owned)
-    };
-    let exited = || format!("the backup process failed: {}", ended.status);
-    let mut failure = Failure::new(line("error: ").unwrap_or_else(exited));
-    failure.hint = line("hint: ");
-    Err(failure)
+/// The number of bytes that is read for the header of a backup in a bucket. A header has a few
+/// bytes for each member.
+const HEADER_BYTES_MAX: usize = 64 << 10;
+
+/// The file system, or one bucket.
+pub struct Store(Option<Bucket>);
+
+/// A regular file or an object.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    /// The path or URL.
+    pub path: PathBuf,
+    /// The size in bytes.
+    pub bytes: u64,
+    /// The time of the last write, by the clock of the file system or the S3 server.
+    pub modified: SystemTime,
 }
 
-/// Reads a backup from stdin and saves it as `path`. Then deletes the cluster's older backups in
-/// that directory until `keep` remain. Fails on an I/O error or an invalid backup.
-pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
-    let mut file = NewFile::create(path)?;
-    let mut stdin = io::stdin().lock();
-    loop {
-        let bytes = stdin.fill_buf().map_err(|error| incomplete(&error))?;
-        let length = bytes.len();
-        if length == 0 {
-            break;
-        }
-        file.write(bytes)?;
-        stdin.consume(length);
+impl Store {
+    /// Returns the store that holds `path`. Fails if a URL or an `AWS_*` variable is invalid.
+    pub fn of(path: &Path) -> Result<Self, Failure> {
+        Bucket::of(path).map(Self)
     }
-    file.finish()?;
-    let saved = BackupFile::open(path).map_err(|error| incomplete(&error))?;
-    let retention = Retention {
-        dir: path.parent().unwrap_or(Path::new(".")).to_owned(),
-        cluster: saved.header().cluster,
-        keep,
-    };
-    retention.delete_old(path).map_err(|error| {
-        Failure::new(format!("cannot delete old backups: {error}"))
-            .hint("the new backup was saved; delete old backups manually before the disk fills up")
-    })?;
-    Ok(ExitCode::SUCCESS)
+
+    /// Verifies the backup in `chunks`, and saves it as `path`. An existing backup is replaced only
+    /// by a complete one. A backup for a bucket is held in memory.
+    pub fn save(
+        &self,
+        path: &Path,
+        chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>>,
+    ) -> Result<BackupFile, Failure> {
+        if let Some(bucket) = &self.0 {
+            object_key(path)?;
+            let backup = receive(chunks)?;
+            bucket.upload(path, &backup)?;
+            return Ok(backup);
+        }
+        let mut file = NewFile::create(path)?;
+        for chunk in chunks {
+            file.write(chunk?.as_ref())?;
+        }
+        file.finish()?;
+        BackupFile::open(path).map_err(|error| incomplete(&error))
+    }
+
+    /// Lists the files directly in `dir`, in unspecified order. Fails if `dir` cannot be read.
+    pub fn list(&self, dir: &Path) -> Result<Vec<Entry>, Failure> {
+        let Some(bucket) = &self.0 else {
+            return list_directory(dir).map_err(|error| {
+                Failure::new(format!("cannot list {}: {error}", dir.display()))
+                    .hint("check that the directory exists and is readable")
+            });
+        };
+        let entry = |(name, bytes, modified)| Entry {
+            path: dir.join(name),
+            bytes,
+            modified,
+        };
+        Ok(bucket.list(dir)?.into_iter().map(entry).collect())
+    }
+
+    /// Reads the header of a backup. The outer error is a failed request to the bucket. The inner
+    /// error means that this file is unreadable, or is not a backup that this binary supports.
+    pub fn header(&self, entry: &Entry) -> Result<Result<BackupHeader, SnapshotError>, Failure> {
+        let backup = match &self.0 {
+            None => BackupFile::open(&entry.path),
+            // S3 refuses every range of an empty object.
+            Some(_) if entry.bytes == 0 => BackupFile::from_bytes(Vec::new()),
+            Some(bucket) => {
+                let (start, _) = bucket.read(&entry.path, 0, HEADER_BYTES_MAX)?;
+                BackupFile::from_bytes(start.into())
+            }
+        };
+        Ok(backup.map(|backup| backup.header().clone()))
+    }
+
+    pub(super) fn delete(&self, path: &Path) -> Result<(), Failure> {
+        match &self.0 {
+            Some(bucket) => bucket.delete(path),
+            None => fs::remove_file(path).map_err(|error| {
+                Failure::new(format!("cannot delete {}: {error}", path.display()))
+            }),
+        }
+    }
+}
+
+fn list_directory(dir: &Path) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        // Another node may have renamed or deleted the file by now.
+        if let Some(file) = entry.metadata().ok().filter(fs::Metadata::is_file) {
+            entries.push(Entry {
+                path: entry.path(),
+                bytes: file.len(),
+                modified: file.modified()?,
+            });
+        }
+    }
+    Ok(entries)
+}
+
+/// Collects a backup of up to 8 GiB in memory. Fails unless it is complete and undamaged.
+pub fn receive(
+    chunks: impl Iterator<Item = Result<impl AsRef<[u8]>, Failure>>,
+) -> Result<BackupFile, Failure> {
+    let mut bytes = Vec::new();
+    for chunk in chunks {
+        bytes.extend_from_slice(chunk?.as_ref());
+        if bytes.len() as u64 > SNAPSHOT_BYTES_MAX {
+            return Err(incomplete(&io::Error::from(io::ErrorKind::FileTooLarge)));
+        }
+    }
+    let backup = BackupFile::from_bytes(bytes).map_err(|error| incomplete(&error))?;
+    backup.verify().map_err(|error| incomplete(&error))?;
+    Ok(backup)
 }

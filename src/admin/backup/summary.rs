@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use data_encoding::HEXLOWER;
 use evermind_lock::table::LockTable;
 use evermind_process::exit::Failure;
-use evermind_storage::state_machine::BackupFile;
+use evermind_storage::state_machine::{BackupFile, BackupHeader};
 use serde_json::json;
 
 use super::{damaged, open};
@@ -15,7 +15,7 @@ use crate::cli::duration::show;
 use crate::cli::output;
 
 pub(super) struct Summary {
-    json: serde_json::Value,
+    pub(super) json: serde_json::Value,
     text: String,
 }
 
@@ -31,12 +31,15 @@ impl Summary {
     /// as much memory as a running node uses.
     pub(super) fn of_header(path: &Path, backup: &BackupFile) -> Result<Self, Failure> {
         let bytes = backup.bytes().map_err(|error| damaged(path, &error))?;
-        let header = backup.header();
+        Ok(Self::new(path, bytes, backup.header()))
+    }
+
+    pub(super) fn new(path: &Path, bytes: u64, header: &BackupHeader) -> Self {
         let covers = header.state.last_applied;
         let (term, index) = covers.map_or((0, 0), |last| (last.term, last.index));
         let (cluster, made) = (HEXLOWER.encode(&header.cluster), date(header.wall_ms));
         let (version, level, members) = (&header.version, header.level, header.members);
-        Ok(Self {
+        Self {
             json: json!({
                 "file": path.display().to_string(),
                 "bytes": bytes,
@@ -55,7 +58,7 @@ impl Summary {
                  log                 up to index {index}, term {term}\n",
                 path.display(),
             ),
-        })
+        }
     }
 
     pub(super) fn of_file(path: &Path) -> Result<Self, Failure> {

@@ -63,6 +63,13 @@ pub(super) fn prometheus(workspace: &Workspace, _: Extent) -> Result<Found> {
     to_found(process::run(workspace.cargo(&args)))
 }
 
+/// Tests backups against a real S3 server. `.ci/run --nightly` also runs the test that takes minutes.
+pub(super) fn s3(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "s3"]);
+    command.args(["--", "--skip", "nightly_"]);
+    to_found(process::run(command))
+}
+
 /// Runs the statistical tests of the advice. They share the simulator's optimised build.
 pub(super) fn advice(workspace: &Workspace, _: Extent) -> Result<Found> {
     let mut command = sim::cargo(workspace, "test")?;

@@ -16,7 +16,7 @@ use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
 use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
 use crate::codec;
 use crate::data_dir::ClusterId;
-use crate::disk::{DiskFile, MemoryFile, RealDisk};
+use crate::disk::{DiskFile, MemoryFile, RealDisk, read_exact_at};
 use crate::state_machine::meta::StateMeta;
 use crate::state_machine::record::RawRecord;
 use crate::state_machine::shared_table::{FrozenState, StateMachineHandle};
@@ -167,6 +167,21 @@ impl BackupFile {
     /// Returns the size of the backup in bytes. Fails on an I/O error.
     pub fn bytes(&self) -> io::Result<u64> {
         self.file.len()
+    }
+
+    /// Returns the bytes of the backup, in chunks of `chunk_bytes` (at least 1). The last chunk may
+    /// be shorter. Blocks. Fails on an I/O error.
+    pub fn chunks(
+        &self,
+        chunk_bytes: usize,
+    ) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
+        let len = self.bytes()?;
+        Ok((0..len).step_by(chunk_bytes).map(move |offset| {
+            let left = usize::try_from(len - offset).unwrap_or(usize::MAX);
+            let mut chunk = vec![0; left.min(chunk_bytes)];
+            read_exact_at(&*self.file, &mut chunk, offset)?;
+            Ok(chunk)
+        }))
     }
 
     /// Verifies the backup's checksums, record count and digest; fails if it is damaged or

@@ -1,0 +1,115 @@
+//! Messages and hints for the failures of S3 requests.
+
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::path::Path;
+
+use evermind_process::exit::Failure;
+
+const CREDENTIALS: &str = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that they may list, read, write and delete objects in the bucket";
+const REGION: &str = "set AWS_REGION to the region of the bucket";
+
+/// The hint for an error that contains a text. The first match applies.
+#[rustfmt::skip]
+const HINTS: &[(&str, &str)] = &[
+    ("169.254.169.254", "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; ~/.aws is not read"),
+    ("does not use TLS", "use https:// in AWS_ENDPOINT_URL, or set AWS_ALLOW_HTTP=true on a trusted network"),
+    ("invalid peer certificate", "if the server has a private CA, set AWS_CA_BUNDLE to the CA's PEM file"),
+    ("NoSuchBucket", "create the bucket, or correct its name: Evermind does not create buckets"),
+    ("NoSuchKey", "`evermind backup list s3://BUCKET/PREFIX` shows the existing backups"),
+    ("RequestTimeTooSkewed", "correct this machine's clock"),
+    ("AuthorizationHeaderMalformed", REGION),
+    ("redirect", REGION),
+    ("401 Unauthorized", CREDENTIALS),
+    ("403 Forbidden", CREDENTIALS),
+    ("no response within", "check that the server in AWS_ENDPOINT_URL responds; on a slow link, raise AWS_TIMEOUT"),
+];
+
+/// Returns the failure "cannot VERB URL", with a hint.
+pub(super) fn failed(verb: &str, url: &Path, error: &dyn Display) -> Failure {
+    let why = without_xml(&error.to_string());
+    let hint = HINTS.iter().find(|(text, _)| why.contains(text));
+    let hint = hint.map_or(
+        "check the server, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        |(_, hint)| hint,
+    );
+    Failure::new(format!("cannot {verb} {}: {why}", url.display())).hint(hint)
+}
+
+/// Keeps only the code and the message of the server's response. The rest may quote the request,
+/// with its session token.
+fn without_xml(error: &str) -> String {
+    let (text, xml) = error.split_once('<').unwrap_or((error, ""));
+    let element = |name: &str| {
+        let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once('<')?.0)
+    };
+    let text = text
+        .rfind("Error performing")
+        .map_or(text, |at| &text[at..]);
+    let parts = [
+        Some(text.trim_end_matches([':', ' '])),
+        element("Code"),
+        element("Message"),
+    ];
+    let line = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
+    line.replace(char::is_control, " ")
+        .chars()
+        .take(1_000)
+        .collect()
+}
+
+/// Refuses values that cannot be part of a request. `object_store` panics on them.
+pub(super) fn check_variables(
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<(), Failure> {
+    for (name, value) in variables {
+        let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
+        if name.starts_with("AWS_") && value.contains(char::is_control) {
+            return Err(
+                Failure::usage(format!("{name} contains a control character"))
+                    .hint("remove the line break at the end of the value"),
+            );
+        }
+        let is_url = || {
+            value.starts_with("http")
+                && value
+                    .parse::<http::Uri>()
+                    .is_ok_and(|url| url.scheme().is_some())
+        };
+        if name.starts_with("AWS_ENDPOINT") && !is_url() {
+            return Err(Failure::usage(format!("{name} is not a URL"))
+                .hint("example: https://s3.example.com:9000; unset it for Amazon S3"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_one_line_without_the_request() {
+        let error = "status code: 403 Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code>\
+            <Message>Check your\nkey.</Message><CanonicalRequest>x-amz-security-token:t</CanonicalRequest></Error>";
+        let failure = failed("list", Path::new("s3://b"), &error);
+        assert_eq!(
+            failure.message,
+            "cannot list s3://b: status code: 403 Forbidden: SignatureDoesNotMatch: Check your key."
+        );
+        assert_eq!(failure.hint.unwrap(), CREDENTIALS);
+    }
+
+    #[test]
+    fn unusable_variables_are_refused() {
+        let check =
+            |name: &str, value: &str| check_variables([(name.into(), value.into())].into_iter());
+        assert!(check("AWS_ACCESS_KEY_ID", "id\n").is_err());
+        assert!(check("AWS_ENDPOINT_URL", "minio:9000").is_err());
+        assert!(check("AWS_ENDPOINT_URL", "").is_err());
+        assert!(check("AWS_ENDPOINT_URL", "https://minio:9000").is_ok());
+        assert!(check("PS1", "\n").is_ok());
+    }
+}
