@@ -175,6 +175,24 @@ tests:
           - exp_labels: {severity: warning, instance: n1}
             exp_annotations: {summary: The disk of n1 will be full within 4 hours}
 
+  # A backup of n1 fails after 10 min, and the next one succeeds after 30 min.
+  - interval: 1m
+    input_series:
+      - series: evermind_backup_failing{instance="n1"}
+        values: 0x9 1x19 0x10
+      - series: evermind_backup_failing{instance="n2"}
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: EvermindBackupFailed
+      - eval_time: 15m
+        alertname: EvermindBackupFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: n1}
+            exp_annotations: {summary: n1 cannot save or list backups}
+      - eval_time: 30m
+        alertname: EvermindBackupFailed
+
   # The disk of n1 stalls from 1 min to 3 min. The disk of n2 stalls for one scrape.
   - interval: 15s
     input_series:

@@ -80,6 +80,14 @@ groups:
         annotations:
           summary: The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
 
+      - alert: EvermindBackupFailed
+        expr: evermind_backup_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot save or list backups'
+
       - alert: EvermindBackupOld
         # Only the leader takes backups.
         expr: time() - max by (job) (evermind_backup_last_success_timestamp_seconds) > 2 * max by (job) (evermind_backup_interval_seconds)

@@ -4,11 +4,13 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-/// The severity of a finding. The values are the exit codes of Nagios-style monitoring plugins.
+/// The severity of a finding. Exit codes are those of Nagios-style monitoring plugins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
     Ok,
+    /// Worth knowing, but possibly intended. Does not affect the exit code.
+    Note,
     /// The cluster works, but is degraded or at risk.
     Warning,
     /// Locks are not granted, or a node cannot run.
@@ -19,13 +21,18 @@ impl Severity {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
+            Self::Note => "note",
             Self::Warning => "warning",
             Self::Error => "error",
         }
     }
 
     pub(super) fn exit_code(self) -> ExitCode {
-        ExitCode::from(self as u8)
+        ExitCode::from(match self {
+            Self::Ok | Self::Note => 0,
+            Self::Warning => 1,
+            Self::Error => 2,
+        })
     }
 }
 

@@ -80,8 +80,10 @@ async fn requests_are_counted_by_operation_and_outcome() {
     let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
     gauges.set_disk_free(5);
     gauges.set_certificate_expiry(at(6));
-    gauges.set_backup(at(7), Duration::from_secs(8));
-    gauges.count_backup_failure();
+    gauges.expect_backups_since(at(3));
+    gauges.set_newest_backup(Some(at(7)));
+    gauges.set_backup_interval(Duration::from_secs(8));
+    gauges.record_backup_attempt(false);
     let page = scrape_with(&server, "host: localhost").await;
     assert_eq!(
         page.header("content-type"),
@@ -97,6 +99,7 @@ async fn requests_are_counted_by_operation_and_outcome() {
         "evermind_backup_last_success_timestamp_seconds 7",
         "evermind_backup_interval_seconds 8",
         "evermind_backup_failures_total 1",
+        "evermind_backup_failing 1",
         "evermind_is_leader 1",
     ] {
         assert!(
