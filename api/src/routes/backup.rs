@@ -1,16 +1,17 @@
-//! `GET /admin/backup`.
+//! `GET /admin/backup`, and the end of the hold-off after a restore.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_lock::command::Action;
 use evermind_protocol::Code;
 use futures_util::StreamExt as _;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 
-use super::audit::{Actor, Record, Sender};
+use super::audit::{self, Actor, Record, Sender};
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::request::extract::Operator;
@@ -54,4 +55,22 @@ pub(crate) async fn download<B: Backend>(
     let media = HeaderValue::from_static("application/octet-stream");
     response.headers_mut().insert(CONTENT_TYPE, media);
     Ok(response)
+}
+
+/// End the hold-off after a restore
+///
+/// The cluster grants locks again at once. Clients of the old cluster may still use locks that the
+/// backup does not contain, so call this only after they have stopped or their leases have expired.
+/// Changes nothing if there is no hold-off. Requires cluster version 2.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/admin/cluster/hold-off", operation_id = "endHoldOff",
+    responses((status = 204, description = "The hold-off has ended, or there was none")),
+    extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
+))]
+pub(crate) async fn end_hold_off<B: Backend>(
+    operator: Operator,
+    sender: Sender,
+    State(state): State<Arc<AppState<B>>>,
+) -> Result<Response<Body>, Problem> {
+    audit::change(&state, (operator, sender), Action::EndHoldOff).await
 }

@@ -1,6 +1,7 @@
 //! `/admin/licences`, the routes of the operator.
 
 use evermind_api::SecretKind;
+use evermind_lock::command::Action;
 use evermind_lock::outcome::Refusal;
 use evermind_raft::api::NodeError;
 use serde_json::json;
@@ -249,6 +250,15 @@ async fn a_backup_is_sent_as_it_is() {
     server.fake.answer(stopping);
     let reply = server.admin("GET", "/admin/backup", None).await;
     assert_eq!(reply.error(), (503, "stopping"));
+}
+
+#[tokio::test]
+async fn the_end_of_the_hold_off_needs_cluster_version_2() {
+    let server = Server::upgraded().await;
+    let path = "/admin/cluster/hold-off";
+    assert_eq!(server.admin("DELETE", path, None).await.status, 204);
+    assert_eq!(server.fake.commands(), ["EndHoldOff"]);
+    assert_eq!(Action::EndHoldOff.level(), 2);
 }
 
 #[tokio::test]

@@ -1,8 +1,9 @@
-//! Downloads a backup, for the operator.
+//! Downloads a backup and ends the hold-off after a restore, for the operator.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::Method;
 use http_body_util::BodyExt as _;
 
 use super::Client;
@@ -41,6 +42,17 @@ impl Client {
             };
         }
         Err(last)
+    }
+
+    /// Ends the hold-off after a restore, so that the cluster grants locks again. Unsafe while
+    /// clients of the old cluster may still use their locks. Succeeds if there is no hold-off.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] if the admin token is rejected, or the cluster version is 1.
+    pub async fn end_hold_off(&self) -> Result<(), Error> {
+        let call = Call::new(Method::DELETE, "/admin/cluster/hold-off");
+        self.execute(call).await
     }
 }
 
