@@ -20,7 +20,7 @@ const FOREVER: Duration = Duration::from_millis(u64::MAX / 2);
 /// Acquires a lock with `attempt`, and explains a long wait on stderr.
 ///
 /// The client gives up after 30 s of failures. This function then tries again if the wait has no
-/// time limit, or outlasts the hold-off after a restore.
+/// time limit.
 pub(crate) async fn acquire<T>(
     client: &Client,
     request: &AcquireRequest,
@@ -44,13 +44,7 @@ pub(crate) async fn acquire<T>(
 
 /// Returns the pause before another attempt, or `None` to fail. `left` is the remaining wait.
 fn retry_after(error: &Error, left: Duration) -> Option<Duration> {
-    match error {
-        Error::Refused(problem) if problem.code == Code::Restoring => {
-            let hold_off = problem.retry_after.unwrap_or_default().max(RETRY_PAUSE);
-            (hold_off < left).then_some(hold_off)
-        }
-        _ => (left >= FOREVER && error.is_temporary()).then_some(RETRY_PAUSE),
-    }
+    (left >= FOREVER && error.is_temporary()).then_some(RETRY_PAUSE)
 }
 
 /// Waits for `outcome`. After 2 s, prints the holder of the request's lock, or the reason why the
