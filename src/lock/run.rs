@@ -1,14 +1,25 @@
 //! `evermind lock run`: runs a command while holding a lock.
 
+#[cfg(target_os = "linux")]
 pub(super) mod exec;
+#[cfg(target_os = "linux")]
 mod guard;
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "no job runs"))]
 mod held;
+#[cfg(target_os = "linux")]
 mod job;
+#[cfg(target_os = "linux")]
 mod leftovers;
+#[cfg(target_os = "linux")]
 mod processes;
+#[cfg(target_os = "linux")]
 mod schedule;
 pub(crate) mod session;
+#[cfg(target_os = "linux")]
 mod signals;
+#[cfg(not(target_os = "linux"))]
+mod unsupported;
+#[cfg(target_os = "linux")]
 pub(super) mod watchdog;
 
 use std::process::ExitCode;
@@ -22,6 +33,8 @@ use humantime::parse_duration;
 
 use self::held::Held;
 use self::job::Job;
+#[cfg(not(target_os = "linux"))]
+use self::unsupported as job;
 use super::{AcquireArgs, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::help;

@@ -24,7 +24,6 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::usage("no command given"));
     };
-    #[cfg(target_os = "linux")]
     die_with(args.parent)?;
     let blocked = args.blocked.iter().filter_map(|signal| signal.parse().ok());
     let restored = signals::from_numbers(blocked).thread_set_mask();
@@ -44,7 +43,6 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 /// Asks the kernel to kill this process when its parent dies.
-#[cfg(target_os = "linux")]
 fn die_with(parent: i32) -> Result<(), Failure> {
     use nix::sys::{prctl, signal::Signal};
     let failure = |why: String| Failure::new(format!("cannot run the command: {why}"));

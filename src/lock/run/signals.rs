@@ -130,7 +130,6 @@ fn ignored() -> u64 {
 pub(super) fn die_of(signal: Signal) -> ExitCode {
     // The command may have dumped core. A second dump, of this process, is of no use.
     let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);
-    #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_dumpable(false);
     // Rust's own handler for SIGSEGV uninstalls itself at the first signal.
     for _ in 0..2 {

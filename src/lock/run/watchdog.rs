@@ -40,20 +40,12 @@ use std::process::Command;
 /// Returns a command that runs this binary again, even if its file has been replaced.
 fn this_program(subcommand: &str) -> Command {
     use std::os::unix::process::CommandExt as _;
-    let path = if cfg!(target_os = "linux") {
-        "/proc/self/exe".into()
-    } else {
-        std::env::current_exe().unwrap_or_else(|_| "evermind".into())
-    };
-    let mut command = Command::new(path);
+    let mut command = Command::new("/proc/self/exe");
     command.arg0("evermind").args(["lock", subcommand]);
     command
 }
 
 /// Sets the name that `ps` and `top` show. Otherwise it would be `exe`.
 fn set_name(name: &std::ffi::CStr) {
-    #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_name(name);
-    #[cfg(not(target_os = "linux"))]
-    let _ = name;
 }

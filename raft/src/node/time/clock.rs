@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+use nix::time::ClockId;
+
+/// The monotonic clock that counts time spent suspended. On macOS `CLOCK_MONOTONIC` does.
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
+
 /// Maximum advance of cluster time per reading, so that a clock jump cannot expire all leases.
 const STEP_MAX: Duration = Duration::from_secs(1);
 
@@ -23,9 +31,7 @@ pub struct SystemClocks;
 
 impl Clocks for SystemClocks {
     fn since_boot(&self) -> Duration {
-        let now = nix::time::ClockId::CLOCK_BOOTTIME
-            .now()
-            .expect("Linux has CLOCK_BOOTTIME since 2.6.39");
+        let now = CLOCK.now().expect("Linux has this clock since 2.6.39");
         Duration::new(
             u64::try_from(now.tv_sec()).expect("time since boot is not negative"),
             u32::try_from(now.tv_nsec()).expect("nanoseconds are below a second"),

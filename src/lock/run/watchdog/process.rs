@@ -49,7 +49,6 @@ pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
 
 /// Makes orphaned descendants the children of this process.
 pub(super) fn become_subreaper() {
-    #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_child_subreaper(true);
 }
 
