@@ -1,7 +1,9 @@
 //! The commands that read and write a bucket, including the one that a leader runs.
 
-use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
+use std::{fs, thread};
 
 use evermind_harness::TestCluster;
 use evermind_harness::command::{Running, run};
@@ -123,6 +125,34 @@ fn retention_deletes_only_the_oldest_scheduled_backups_of_its_cluster() {
     kept.extend([url(2), url(3)]);
     kept.sort();
     assert_eq!(listed(&s3), kept);
+}
+
+/// A follower may list the backups just before the leader deletes one. That is not a failure.
+#[test]
+fn an_object_that_is_deleted_after_the_listing_is_skipped() {
+    const LISTING: &str = "<ListBucketResult><Contents><Key>gone</Key><Size>9</Size>\
+        <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut list = S3::start(false).command("backup list s3://backups");
+    list.env(
+        "AWS_ENDPOINT_URL",
+        format!("http://{}", listener.local_addr().unwrap()),
+    );
+    thread::spawn(move || {
+        for (status, body) in [("200 OK", LISTING), ("404 Not Found", "")] {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream)
+                .lines()
+                .find(|line| line.as_ref().unwrap().is_empty());
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}"
+            )
+            .unwrap();
+        }
+    });
+    let said = succeeds(list).stderr;
+    assert!(said.contains("skipped s3://backups/gone"), "{said}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX};
@@ -95,9 +96,10 @@ impl Bucket {
 
     /// Reads an object of up to 8 GiB into memory. Fails if it is missing or a request fails.
     pub fn download(&self, url: &Path) -> Result<Vec<u8>, Failure> {
-        let mut all = Vec::new();
+        let (key, mut all) = (object_key(url)?, Vec::new());
         loop {
-            let (part, size) = self.read(url, all.len(), PART_BYTES)?;
+            let read = self.read(&key, all.len(), PART_BYTES);
+            let (part, size) = read.map_err(|error| failed("read", url, &error))?;
             if size > SNAPSHOT_BYTES_MAX {
                 return Err(failed("read", url, &"it is larger than any backup"));
             }
@@ -108,21 +110,23 @@ impl Bucket {
         }
     }
 
+    /// Returns up to `bytes` bytes from the start of an object, or `None` if it does not exist.
+    pub(super) fn read_start(&self, url: &Path, bytes: usize) -> Result<Option<Bytes>, Failure> {
+        match self.read(&object_key(url)?, 0, bytes) {
+            Ok((start, _)) => Ok(Some(start)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(failed("read", url, &error)),
+        }
+    }
+
     /// Returns up to `bytes` bytes of an object from `offset` on, and the object's size.
-    pub(super) fn read(
-        &self,
-        url: &Path,
-        offset: usize,
-        bytes: usize,
-    ) -> Result<(bytes::Bytes, u64), Failure> {
-        let key = object_key(url)?;
+    fn read(&self, key: &Key, offset: usize, bytes: usize) -> object_store::Result<(Bytes, u64)> {
         let options = GetOptions::new().with_range(Some(offset as u64..(offset + bytes) as u64));
-        let read = self.runtime.block_on(async {
-            let response = self.s3.get_opts(&key, options).await?;
+        self.runtime.block_on(async {
+            let response = self.s3.get_opts(key, options).await?;
             let size = response.meta.size;
-            Ok::<_, object_store::Error>((response.bytes().await?, size))
-        });
-        read.map_err(|error| failed("read", url, &error))
+            Ok((response.bytes().await?, size))
+        })
     }
 
     /// Stores a backup. The object appears, or is replaced, only when all its bytes have arrived.

@@ -80,10 +80,11 @@ impl Store {
             None => BackupFile::open(&entry.path),
             // S3 refuses every range of an empty object.
             Some(_) if entry.bytes == 0 => BackupFile::from_bytes(Vec::new()),
-            Some(bucket) => {
-                let (start, _) = bucket.read(&entry.path, 0, HEADER_BYTES_MAX)?;
-                BackupFile::from_bytes(start.into())
-            }
+            Some(bucket) => match bucket.read_start(&entry.path, HEADER_BYTES_MAX)? {
+                Some(start) => BackupFile::from_bytes(start.into()),
+                // The leader has deleted it since the listing.
+                None => Err(io::Error::from(io::ErrorKind::NotFound).into()),
+            },
         };
         Ok(backup.map(|backup| backup.header().clone()))
     }

@@ -71,6 +71,12 @@ pub(super) fn check_variables(
                     .hint("remove the line break at the end of the value"),
             );
         }
+        let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        if matches!(&*name, "AWS_REGION" | "AWS_DEFAULT_REGION") && !value.chars().all(is_name) {
+            return Err(
+                Failure::usage(format!("{name} is not a region")).hint("example: eu-west-1")
+            );
+        }
         let is_url = || {
             value.starts_with("http")
                 && value
@@ -110,6 +116,7 @@ mod tests {
         assert!(check("AWS_ENDPOINT_URL", "minio:9000").is_err());
         assert!(check("AWS_ENDPOINT_URL", "").is_err());
         assert!(check("AWS_ENDPOINT_URL", "https://minio:9000").is_ok());
+        assert!(check("AWS_REGION", "eu west").is_err());
         assert!(check("PS1", "\n").is_ok());
     }
 }
