@@ -18,14 +18,15 @@ jobs:
   ci:
     name: ${{ matrix.part }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ matrix.part == 'nightly' && 240 || 45 }}
+    timeout-minutes: ${{ (matrix.part == 'nightly' || matrix.part == 'packages') && 240 || 45 }}
     strategy:
       fail-fast: false
       matrix:
         # The parts of .ci/run.
-        part: [lint, test, clients, upgrade, faults, counts, sim, nightly]
+        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, packages]
         exclude:
           - part: ${{ github.event_name == 'schedule' && 'none' || 'nightly' }}
+          - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}
     container:
       image: rust:1.95-bookworm
       # Faults need network namespaces, TUN and loop devices.
@@ -45,4 +46,9 @@ jobs:
             /usr/local/cargo/registry
           key: ${{ matrix.part }}-${{ hashFiles('.ci/run', 'rust-toolchain.toml', '**/Cargo.lock', 'Cargo.toml') }}
           restore-keys: ${{ matrix.part }}-
+      # For the programs that .ci/run installs from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run ${{ matrix.part }}

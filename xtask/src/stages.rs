@@ -18,7 +18,7 @@ use self::report::{Report, Verdict};
 pub(crate) use self::stage::{Extent, Part};
 use self::stage::{Found, Need, Stage};
 use crate::workspace::Workspace;
-use crate::{dist, tidy};
+use crate::{dist, process, tidy};
 
 const CARGO_DENY: Need = Need {
     program: "cargo-deny",
@@ -62,6 +62,11 @@ const POSTGRESQL: Need = Need {
     program: "pg_createcluster",
     install: "apt-get install postgresql",
 };
+/// Debian 12's rclone has no `serve s3`.
+const RCLONE: Need = Need {
+    program: "rclone",
+    install: "micromamba install -c conda-forge rclone (1.65 or newer)",
+};
 const RUSTFMT: Need = Need {
     program: "rustfmt",
     install: "rustup component add rustfmt",
@@ -101,13 +106,14 @@ const STAGES: &[Stage] = &[
     Stage::new("tests", Part::Test, Extent::Quick, &[], testing::all),
     Stage::new("doctests", Part::Test, Extent::Usual, &[], testing::doc),
     Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
+    Stage::new("s3", Part::Test, Extent::Usual, &[RCLONE], testing::s3),
     Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
     Stage::new("conformance", Part::Clients, Extent::Usual, &[], clients::conformance),
     Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
     Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
-    Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], tarball),
+    Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], packages),
 ];
 
 /// Runs the stages of this extent, or those named, within `part` if there is one. Continues after a
@@ -193,15 +199,12 @@ fn architecture(workspace: &Workspace, _: Extent) -> Result<Found> {
     tidy::check(workspace).map(Found::Passed)
 }
 
-fn tarball(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let tarball = dist::build(workspace)?;
-    let bytes = std::fs::metadata(&tarball)?.len();
-    let name = tarball
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned();
-    Ok(Found::Passed(format!("{name}, {} KiB", bytes / 1024)))
+/// Builds the packages, installs each one, and acquires a lock with it.
+fn packages(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let packages = dist::build(workspace, &dist::Dist::default())?;
+    let mut smoke = workspace.program("bash", &["deploy/packages/smoke.sh"]);
+    smoke.arg(packages);
+    to_found(process::run(smoke))
 }
 
 #[cfg(test)]
