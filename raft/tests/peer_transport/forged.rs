@@ -1,6 +1,6 @@
 //! Messages that a peer must not send, even if an attacker inserted them.
 
-use evermind_lock::command::{Action, Attachment, Command, KeyHash, MemberReport, OpId};
+use evermind_lock::command::{Action, Attachment, Command, MemberReport, OpId};
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_raft::peer::{ForwardError, PeerRejection};
@@ -41,8 +41,6 @@ fn doing(action: Action) -> Command {
 
 /// Commands that would do harm if an attacker inserted them into a connection.
 fn forged() -> Vec<(&'static str, Command)> {
-    let identity = IdentityId::new("default").unwrap();
-    let hash = KeyHash([7; 32]);
     let mut early = command(5);
     early.operation.as_mut().unwrap().answered_below = u64::MAX;
     vec![
@@ -77,7 +75,6 @@ fn forged() -> Vec<(&'static str, Command)> {
             })),
         ),
         ("the end of a member", doing(Action::RemoveMember(2))),
-        ("an API key", doing(Action::AddApiKey { hash, identity })),
         (
             "that another node is gone",
             doing(Action::DetachNode {

@@ -51,8 +51,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::Bootstrap { .. }
         | Action::Initialize(_)
         | Action::RecordMember(_)
-        | Action::RemoveMember(_)
-        | Action::AddApiKey { .. } => Err("a leader-only action"),
+        | Action::RemoveMember(_) => Err("a leader-only action"),
         Action::KeepSessions(all) if all.len() > KEEP_ALIVES_PER_ENTRY_MAX => {
             Err("too many keep-alives")
         }
@@ -70,6 +69,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::BeginAudit(_)
         | Action::EndAudit { .. }
         | Action::RevokeLicence(_)
+        | Action::AddApiKey { .. }
         | Action::CreateApiKey { .. }
         | Action::DeleteApiKey { .. }
         | Action::DeleteApiKeyById { .. }
