@@ -24,6 +24,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{MethodRouter, get};
 
+use self::members::{bootstrap, names};
 use crate::backend::Backend;
 use crate::request::state::AppState;
 
@@ -110,6 +111,9 @@ documented_routes! {
     "/admin/audit" => get(audit::list);
     "/admin/backup" => get(backup::download);
     "/admin/cluster" => get(members::show);
+    "/admin/cluster/bootstrap" => post(bootstrap::create);
+    "/admin/cluster/first-key" => post(bootstrap::first_key);
+    "/admin/cluster/names/{name}" => put(names::change_name);
     "/admin/cluster/tokens" => post(members::token);
     "/admin/cluster/members/{id}" => put(members::change);
     "/admin/cluster/leader" => post(members::lead);

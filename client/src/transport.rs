@@ -44,6 +44,8 @@ pub(crate) struct Call {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) body: Option<Bytes>,
+    /// The `Content-Type` of the body.
+    pub(crate) media_type: &'static str,
     /// True if the call needs a sequence number, so that the cluster can deduplicate its retries.
     pub(crate) is_operation: bool,
     /// The client id and sequence number, by which the cluster deduplicates retries.
@@ -67,6 +69,7 @@ impl Call {
             method,
             path: path.into(),
             body: None,
+            media_type: "application/json",
             is_operation: false,
             operation: None,
             batch_op: None,
@@ -329,7 +332,7 @@ impl Transport {
             request = request.header(CLUSTER_HEADER, id);
         }
         if call.body.is_some() {
-            request = request.header(CONTENT_TYPE, "application/json");
+            request = request.header(CONTENT_TYPE, call.media_type);
         }
         if let Some(operation) = &call.operation {
             request = request

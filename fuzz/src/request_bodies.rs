@@ -66,6 +66,10 @@ enum Route<'a> {
     /// Only for [`run_nested`]: another variant would change the meaning of the corpus.
     #[arbitrary(skip)]
     OpenSession,
+    #[arbitrary(skip)]
+    FirstKey,
+    #[arbitrary(skip)]
+    AdmitName,
 }
 
 #[derive(Debug, Clone, Copy, Arbitrary)]
@@ -216,10 +220,12 @@ impl Route<'_> {
         match self {
             Route::DeleteKey => Method::DELETE,
             Route::UpdateLicence => Method::PATCH,
+            Route::AdmitName => Method::PUT,
             Route::Acquire
             | Route::Extend
             | Route::Release
             | Route::OpenSession
+            | Route::FirstKey
             | Route::CreateKey
             | Route::CreateLicence => Method::POST,
             _ => Method::GET,
@@ -234,6 +240,8 @@ impl Route<'_> {
             Route::Release => b"/lock/release".to_vec(),
             Route::CreateKey | Route::DeleteKey => b"/api-key".to_vec(),
             Route::OpenSession => b"/v1/sessions".to_vec(),
+            Route::FirstKey => b"/admin/cluster/first-key".to_vec(),
+            Route::AdmitName => b"/admin/cluster/names/d.example".to_vec(),
             Route::CreateLicence => b"/admin/licences".to_vec(),
             Route::UpdateLicence => b"/admin/licences/lic_3".to_vec(),
             Route::Lock(key) => {
@@ -251,7 +259,12 @@ impl Route<'_> {
     fn is_admin(self) -> bool {
         matches!(
             self,
-            Route::CreateLicence | Route::UpdateLicence | Route::Licences(_) | Route::Licence(_)
+            Route::CreateLicence
+                | Route::UpdateLicence
+                | Route::Licences(_)
+                | Route::Licence(_)
+                | Route::FirstKey
+                | Route::AdmitName
         )
     }
 
@@ -280,7 +293,7 @@ pub fn run(input: &[u8]) {
 /// The first byte selects the field; see [`nested_json::generate`] for the others.
 pub fn run_nested(input: &[u8]) {
     // `@` marks the position of the generated JSON.
-    const BODIES: [(Route<'_>, &str); 11] = [
+    const BODIES: [(Route<'_>, &str); 13] = [
         (Route::Acquire, r#"{"key":"k","metadata":{"a":@}}"#),
         (Route::OpenSession, r#"{"ttl":1000,"metadata":{"a":@}}"#),
         (Route::Acquire, r#"{"key":"k","metadata":@}"#),
@@ -299,6 +312,8 @@ pub fn run_nested(input: &[u8]) {
             Route::Release,
             r#"[{"op":"acquire","body":{"key":"k"},"client":@}]"#,
         ),
+        (Route::FirstKey, r#"{"apiKey":@}"#),
+        (Route::AdmitName, r#"{"role":"voter","force":@}"#),
     ];
     let [field, leaf, rounds, layers @ ..] = input else {
         return;

@@ -3,15 +3,20 @@
 use data_encoding::HEXLOWER;
 use evermind_lock::audit;
 use evermind_lock::command::{AuditId, NodeId};
+use evermind_lock::limits::{LEASE_MS_MAX, MEMBERS_MAX};
 use evermind_lock::member::Role;
+use evermind_lock::names::NodeName;
 use evermind_protocol::{
-    AuditEvent, ClusterInfo, JoinTokenRequest, MemberInfo, MemberRequest, NodeRole, WantedRole,
+    AuditEvent, BackupStatus, Bootstrapped, ClusterInfo, JoinTokenRequest, MemberInfo,
+    MemberRequest, NodeRole, PendingName, WantedRole,
 };
 use evermind_raft::api::{self as raft, ClusterStatus};
+use serde::{Deserialize, Deserializer};
 
 use super::dates;
 use super::decode::in_range;
 use super::problem::Problem;
+use super::query::parameter;
 
 const USES_MAX: u32 = 1000;
 /// The default time to live of a join token: 1 h.
@@ -41,7 +46,11 @@ pub(crate) fn join_token_terms(request: &JoinTokenRequest) -> Result<(u32, u64),
 /// Validates a request to change a member. Returns the target role.
 pub(crate) fn member_role(request: &MemberRequest) -> Result<Role, Problem> {
     check_node("replaces", request.replaces)?;
-    match request.role {
+    role(&request.role)
+}
+
+pub(crate) fn role(wanted: &WantedRole) -> Result<Role, Problem> {
+    match wanted {
         WantedRole::Voter => Ok(Role::Voter),
         WantedRole::Learner => Ok(Role::Learner),
         WantedRole::Leaving => Ok(Role::Leaving),
@@ -57,9 +66,73 @@ pub(crate) fn wanted_role(role: Role) -> WantedRole {
     }
 }
 
-pub(crate) fn cluster_info(status: &ClusterStatus, cluster: [u8; 16]) -> ClusterInfo {
+/// The query of a bootstrap request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BootstrapQuery {
+    /// The peer addresses of the initial members.
+    #[serde(deserialize_with = "addresses")]
+    pub(crate) members: Vec<String>,
+    #[serde(default, rename = "holdOff", deserialize_with = "hold_off")]
+    pub(crate) hold_off_ms: Option<u64>,
+}
+
+fn addresses<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    let expected = format!("1 to {MEMBERS_MAX} addresses HOST:PORT, separated by commas");
+    parameter(input, &expected, |text| {
+        let is_address = |one: &str| !one.is_empty() && one.bytes().all(|b| b.is_ascii_graphic());
+        let is_valid = text.split(',').all(is_address) && text.split(',').count() <= MEMBERS_MAX;
+        is_valid.then(|| text.split(',').map(str::to_owned).collect())
+    })
+}
+
+fn hold_off<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
+    let expected = format!("a whole number from 0 to {LEASE_MS_MAX}");
+    let parse = |text: &str| text.parse().ok().filter(|ms| *ms <= LEASE_MS_MAX);
+    parameter(input, &expected, parse).map(Some)
+}
+
+pub(crate) fn bootstrapped(cluster: [u8; 16]) -> Bootstrapped {
+    Bootstrapped {
+        cluster_id: short_id(cluster),
+    }
+}
+
+fn short_id(cluster: [u8; 16]) -> String {
+    HEXLOWER.encode(&cluster[..4])
+}
+
+fn name_of(member: &raft::MemberStatus) -> String {
+    let name = member.name.as_ref();
+    name.map(ToString::to_string).unwrap_or_default()
+}
+
+fn pending_name((name, role): &(NodeName, Role)) -> PendingName {
+    PendingName {
+        name: name.to_string(),
+        wanted: wanted_role(*role),
+    }
+}
+
+/// Returns the name and the id of a node for a message, as [`MemberInfo::label`] does.
+pub(crate) fn label(status: &ClusterStatus, id: NodeId) -> String {
+    let member = status.members.iter().find(|member| member.id == id);
+    let named = MemberInfo {
+        id,
+        name: member.map(name_of).unwrap_or_default(),
+        ..MemberInfo::default()
+    };
+    named.label()
+}
+
+pub(crate) fn cluster_info(
+    status: &ClusterStatus,
+    cluster: [u8; 16],
+    backups: BackupStatus,
+) -> ClusterInfo {
     let members = status.members.iter().map(|member| MemberInfo {
         id: member.id,
+        name: name_of(member),
         http: member.http.clone(),
         peer: member.peer.clone(),
         voter: member.voter,
@@ -74,7 +147,7 @@ pub(crate) fn cluster_info(status: &ClusterStatus, cluster: [u8; 16]) -> Cluster
     });
     ClusterInfo {
         id: status.id,
-        cluster_id: HEXLOWER.encode(&cluster[..4]),
+        cluster_id: short_id(cluster),
         role: match status.role {
             raft::Role::Leader => NodeRole::Leader,
             raft::Role::Follower => NodeRole::Follower,
@@ -84,6 +157,8 @@ pub(crate) fn cluster_info(status: &ClusterStatus, cluster: [u8; 16]) -> Cluster
         leader: status.leader,
         term: status.term,
         members: members.collect(),
+        pending_names: status.pending.iter().map(pending_name).collect(),
+        voter_sets: status.voter_sets.clone(),
         applied_index: status.applied_index,
         global_prefix: status.global_prefix.clone(),
         level: status.level,
@@ -92,6 +167,7 @@ pub(crate) fn cluster_info(status: &ClusterStatus, cluster: [u8; 16]) -> Cluster
         failure_tolerance: status.failure_tolerance(),
         timing: status.timing.to_owned(),
         disk_stalled: status.disk_stalled,
+        backups: Some(backups),
         hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
     }
 }

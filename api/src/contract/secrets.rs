@@ -11,6 +11,11 @@ use std::sync::LazyLock;
 
 use crate::limits::SECRET_BYTES_MAX;
 
+/// The identity of a cluster's first API key.
+pub const BOOTSTRAP_IDENTITY: &str = "default";
+
+/// The minimum length of an API key that an operator has chosen.
+const CHOSEN_BYTES_MIN: usize = 16;
 const RANDOM_BYTES: usize = 32;
 /// The length of a key without its prefix: 36 bytes in base32.
 const DIGITS: usize = 58;
@@ -132,6 +137,17 @@ impl Secret {
 /// Returns `true` if `text` has the syntax of a key or token: 1 to 256 visible ASCII characters.
 pub(crate) fn is_secret(text: &[u8]) -> bool {
     (1..=SECRET_BYTES_MAX).contains(&text.len()) && text.iter().all(u8::is_ascii_graphic)
+}
+
+/// Returns an error message unless an operator may choose `text` as an API key: 16 to 256 visible
+/// ASCII characters, and no mistyped generated key. The message does not quote `text`.
+pub fn chosen_key_fault(text: &str) -> Option<String> {
+    if text.len() >= CHOSEN_BYTES_MIN && is_secret(text.as_bytes()) {
+        return SecretKind::ApiKey.fault(text);
+    }
+    Some(format!(
+        "the API key must be {CHOSEN_BYTES_MIN} to {SECRET_BYTES_MAX} visible ASCII characters"
+    ))
 }
 
 /// Returns the SHA-256 hash under which a key is stored.

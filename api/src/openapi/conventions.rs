@@ -21,8 +21,8 @@ const JSON: &str = "application/json";
 
 const BODY_ERRORS: &str = "InvalidRequest UnsupportedMediaType BodyTooLarge RequestTimeout";
 const API_KEY_ERRORS: &str =
-    "Unauthorized LicenceInactive Forbidden RateLimited LimitReached NoLeader Stopping";
-const ADMIN_ERRORS: &str = "NotFound Unauthorized RateLimited NoLeader Stopping";
+    "Unauthorized LicenceInactive Forbidden RateLimited LimitReached NoLeader NoCluster Stopping";
+const ADMIN_ERRORS: &str = "NotFound Unauthorized RateLimited NoLeader NoCluster Stopping";
 
 /// Adds security, common errors and headers to an operation, and their definitions to `shared`.
 pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Components) {
@@ -41,14 +41,21 @@ pub(super) fn complete(path: &str, operation: &mut Operation, shared: &mut Compo
     let own = operation.extensions.take();
     let own = own.as_ref().and_then(|own| own["x-errors"].as_str());
     let mut names = [own.unwrap_or_default(), credential_errors, "WrongCluster"].join(" ");
+    let mut has_json = false;
     if let Some(RefOr::T(body)) = &mut operation.request_body {
-        body.required = Some(Required::True);
+        // The only other body is the optional backup of a bootstrap.
+        has_json = body.content.contains_key(JSON);
+        body.required = Some(if has_json {
+            Required::True
+        } else {
+            Required::False
+        });
         names = format!("{names} {BODY_ERRORS}");
     }
     let by_status = by_status(&names);
     let kind = Kind {
         // In a batch, `softFail` applies to one operation.
-        has_soft_fail: operation.request_body.is_some() && path != "/v1/batch",
+        has_soft_fail: has_json && path != "/v1/batch",
         is_logged: by_status.contains_key(&504),
     };
     let responses = &mut operation.responses.responses;

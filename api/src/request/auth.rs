@@ -1,6 +1,7 @@
 //! Checks API keys and the admin token.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,11 @@ use super::connection::ClientConnection;
 use super::state::AppState;
 use super::timeout::poll_or_timeout;
 use crate::admission::Purpose;
+use crate::admission::rate_limit::AddressRate;
 use crate::admission::shares::Share;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::Backend;
+use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 
@@ -166,7 +169,20 @@ pub(crate) fn authenticate_operator<B>(
     headers: &HeaderMap,
     connection: &ClientConnection,
 ) -> Result<Arc<str>, Problem> {
-    let Some(tokens) = &state.admin_tokens else {
+    let tokens = state.admin_tokens.as_ref();
+    let name = check_admin_token(tokens, &state.address_rate, headers, connection.address)?;
+    connection.accept_key().map(|()| name)
+}
+
+/// Returns the name of a request's admin token. A wrong token counts towards the `rate` of the
+/// address `from`.
+pub(crate) fn check_admin_token(
+    tokens: Option<&AdminTokens>,
+    rate: &AddressRate,
+    headers: &HeaderMap,
+    from: IpAddr,
+) -> Result<Arc<str>, Problem> {
+    let Some(tokens) = tokens else {
         return Err(Problem::new(
             Code::NotFound,
             "the admin routes are disabled; start this node with --admin-token-file to enable them",
@@ -177,9 +193,9 @@ pub(crate) fn authenticate_operator<B>(
     // operator out. The rate limit only bounds the load: 128 random bits cannot be guessed at any
     // rate.
     if let Some(name) = tokens.name_of(token) {
-        return connection.accept_key().map(|()| Arc::clone(name));
+        return Ok(Arc::clone(name));
     }
-    state.address_rate.check(connection.address)?;
+    rate.check(from)?;
     Err(unauthorized("invalid admin token"))
 }
 

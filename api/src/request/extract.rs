@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use evermind_lock::command::{KeyId, LicenceId, NodeId, SessionId};
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::{IdentityId, Key, NodeName, Resource};
 use evermind_lock::outcome::Refusal;
 use evermind_protocol::Code;
 use http::request::Parts;
@@ -221,7 +221,7 @@ fn identity_at(head: &Parts, segment: usize) -> Result<IdentityId, Problem> {
     identity.map_err(|error| Problem::invalid(error.to_string()))
 }
 
-/// Defines extractors for path parameters. A malformed value is rejected with a not-found error.
+/// Defines extractors for path parameters. A malformed value is rejected with the given error.
 macro_rules! path_parameters {
     ($($(#[$doc:meta])* $name:ident($type:ty) = $key:literal, $parse:expr, $error:expr;)*) => {$(
         $(#[$doc])*
@@ -247,6 +247,8 @@ path_parameters! {
     SessionPath(SessionId) = "id", parse_session, Refusal::SessionNotFound { attempts: 0 };
     /// The number in a session's public name, such as `ses_7`.
     SessionNamePath(u64) = "name", parse_session_name, Refusal::SessionNotFound { attempts: 0 };
+    NamePath(NodeName) = "name", |text| text.parse().ok(),
+        Problem::invalid("the name must be a DNS name or an IP address, without a port");
     MemberPath(NodeId) = "id", |text| text.parse().ok(),
         Problem::new(Code::MemberNotFound, "the node id must be a number");
 }

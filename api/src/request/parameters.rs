@@ -46,6 +46,12 @@ parameters! {
     LicenceId = path("id", text("The licence id, for example `lic_7`."));
     ApiKeyId = path("key", text("The API key id, for example `key_12`."));
     NodeId = path("id", count("The node id."));
+    NodeName = path("name", text("The node's name: a DNS name or an IP address."));
+    Bootstrap = required(query("members", text(
+            "The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas."))),
+        query("holdOff", count(
+            "The time in ms for which the cluster grants no new locks, up to 24 h. The default is \
+            0, or with a backup its longest recent lease."));
     Page = query("cursor", text("The `cursor` of the previous page.").min_length(Some(1))), limit();
     Limit = limit();
     AuditAfter = query("after", count(

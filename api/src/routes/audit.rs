@@ -145,6 +145,10 @@ impl Record {
                 .with("member", &change.node)
                 .with("role", &wanted_role(change.role))
                 .with_any("replaces", change.replaces),
+            Action::AdmitName { name, role } => {
+                record.with("name", name).with("role", &wanted_role(*role))
+            }
+            Action::AddApiKey { identity, .. } => record.with("identity", identity),
             Action::RaiseLevel(level) => record.with("level", &level),
             Action::ForceRelease(force) => record
                 .with("identity", &force.resource.identity)

@@ -1,20 +1,23 @@
 //! `/admin/cluster`: the operator changes the members of the cluster.
 
+pub(crate) mod bootstrap;
+mod checks;
+pub(crate) mod names;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, ChangeMember, NodeId};
+use evermind_lock::command::{Action, ChangeMember};
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
-use evermind_protocol::{Code, JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest};
-use evermind_raft::api::ClusterStatus;
+use evermind_protocol::{JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest};
 use evermind_raft::peer::Replaces;
-use futures_util::future::join_all;
 use http::{Request, Response};
 
+use self::checks::{check_majority_without, deserts};
 use super::audit;
 use super::audit::{Actor, Record, Sender};
 use crate::backend::Backend;
@@ -44,7 +47,8 @@ pub(crate) async fn show<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
     let status = state.backend.status().cluster;
-    json(&cluster_info(&status, state.events.cluster_id))
+    let backups = state.gauges.backups();
+    json(&cluster_info(&status, state.events.cluster_id, backups))
 }
 
 /// Create a join token
@@ -136,16 +140,13 @@ pub(crate) async fn change<B: Backend>(
         .replaces
         .and_then(|other| Some((other, status.left_without(other)?)));
     if let Some((node, old)) = itself.or(replaced) {
-        let detail = format!(
-            "node {node} is replacing node {old}, so this change would leave node {old} without a replacement: first cancel the removal of node {old} with `evermind cluster promote {old}`"
-        );
-        return Err(Problem::new(Code::ClusterConflict, detail).soften(wanted.soft_fail));
+        return Err(soften(deserts(&status, node, old)));
     }
     let member = status.members.iter().find(|member| member.id == node);
     let loses_vote = member
         .is_some_and(|member| member.voter && role != Role::Voter && member.wanted != Some(role));
     if loses_vote && !wanted.force {
-        let checked = check_majority_without(&state.backend, &status, node).await;
+        let checked = check_majority_without(&state.backend, &status, &[node]).await;
         checked.map_err(soften)?;
     }
     let before = member.and_then(|member| member.wanted).map(wanted_role);
@@ -155,31 +156,6 @@ pub(crate) async fn change<B: Backend>(
         .with_any("before", before);
     let changed = record.decide(&state, action, respond::done).await;
     changed.map_err(soften)
-}
-
-/// Fails if the voters other than `node` have no reachable quorum. The voters are probed, because a
-/// follower has no liveness information, and a leader's may be seconds old.
-async fn check_majority_without<B: Backend>(
-    backend: &B,
-    status: &ClusterStatus,
-    node: NodeId,
-) -> Result<(), Problem> {
-    let others = status.members.iter().filter(|m| m.voter && m.id != node);
-    let probes = others.map(|other| async move {
-        let is_up = backend.responds(other.id).await;
-        (!is_up).then(|| format!("node {}", other.id))
-    });
-    let probes = join_all(probes).await;
-    let others = probes.len();
-    let down: Vec<_> = probes.into_iter().flatten().collect();
-    if down.is_empty() || 2 * down.len() < others {
-        return Ok(());
-    }
-    let down = down.join(" and ");
-    let detail = format!(
-        "without node {node} the other voters would have no majority: no response from {down}. Start or remove {down} first, or force the change"
-    );
-    Err(Problem::new(Code::ClusterConflict, detail))
 }
 
 /// Transfer leadership

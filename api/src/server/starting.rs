@@ -1,22 +1,33 @@
-//! The HTTP server of a node that has not bootstrapped or joined a cluster yet.
+//! The HTTP server of a node that is starting, or that belongs to no cluster yet.
+
+mod bootstrap;
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
 use evermind_protocol::Code;
-use http::header::{HeaderName, SERVER};
-use http::{HeaderValue, Request, Response};
+use evermind_raft::node::Waiting;
+use http::header::{AUTHORIZATION, HeaderName, SERVER};
+use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use self::bootstrap::Bootstrap;
 use super::app::request_id;
 use super::listen::Listen;
+use crate::admission::rate_limit::AddressRate;
+use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::{LockOperation, Problem};
+use crate::limits::{HEAD_BYTES_MAX, Limits};
+use crate::request::auth::check_admin_token;
 use crate::routes::read::livez;
 
 const CONNECTIONS_MAX: usize = 64;
@@ -24,57 +35,116 @@ const CONNECTIONS_MAX: usize = 64;
 /// The maximum lifetime of a connection. Each connection serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The additional lifetime of a connection with an authorised bootstrap, which may upload a backup.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(15);
+
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Serves a node that has no cluster yet: `/livez` returns 200, and every other request returns
-/// 503. Never returns.
-pub async fn serve_starting(listener: &mut impl Listen) {
+struct Starting {
+    waiting: Waiting,
+    admin_tokens: Option<AdminTokens>,
+    address_rate: AddressRate,
+    bootstrap: Bootstrap,
+}
+
+/// Serves a node until it has started: `/livez` returns 200, `POST /admin/cluster/bootstrap` with
+/// one of the `admin_tokens` creates a cluster, and every other request returns 503 with the reason
+/// that `waiting` gives. Never returns.
+pub async fn serve_starting(
+    listener: &mut impl Listen,
+    waiting: Waiting,
+    admin_tokens: Option<AdminTokens>,
+) {
+    let node = Arc::new(Starting {
+        bootstrap: Bootstrap::new(waiting.clone()),
+        waiting,
+        admin_tokens,
+        address_rate: AddressRate::new(Limits::default().address_requests_per_second),
+    });
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await;
-        let Ok((opening, _)) = listener.accept().await else {
+        let Ok((opening, from)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let node = Arc::clone(&node);
         tokio::spawn(async move {
             let _slot = slot;
+            let is_bootstrap = AtomicBool::new(false);
             let served = async {
                 let Ok(stream) = opening.await else { return };
-                let service =
-                    service_fn(
-                        |request| async move { Ok::<_, Infallible>(answer(&request).await) },
-                    );
-                let mut http = http1::Builder::new();
-                let _ = http
+                let service = service_fn(|request| {
+                    let answer = node.answer(request, from.ip(), &is_bootstrap);
+                    async move { Ok::<_, Infallible>(answer.await) }
+                });
+                let _ = http1::Builder::new()
                     .keep_alive(false)
+                    .max_header_size(HEAD_BYTES_MAX)
                     .serve_connection(TokioIo::new(stream), service)
                     .await;
             };
-            let _ = timeout(CONNECTION_TIMEOUT, served).await;
+            let expired = async {
+                sleep(CONNECTION_TIMEOUT).await;
+                if is_bootstrap.load(Ordering::Relaxed) {
+                    sleep(BOOTSTRAP_TIMEOUT).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = served => {}
+                () = expired => {}
+            }
         });
     }
 }
 
-async fn answer<B>(request: &Request<B>) -> Response<Body> {
-    let id = request_id(request.headers());
-    let mut response = if request.uri().path() == "/livez" {
-        livez().await
-    } else {
-        let is_health = request.uri().path() == "/readyz";
-        let code = if is_health {
-            Code::NotReady
-        } else {
-            Code::NoLeader
+impl Starting {
+    /// Answers one request. Sets `is_bootstrap` once a bootstrap is authorised.
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        from: IpAddr,
+        is_bootstrap: &AtomicBool,
+    ) -> Response<Body> {
+        let id = request_id(request.headers());
+        let (text, operation) = (id.to_str().unwrap_or_default(), LockOperation::of(&request));
+        let answer = async {
+            match request.uri().path() {
+                "/livez" => return Ok(livez().await),
+                "/readyz" => return Err(Problem::new(Code::NotReady, self.waiting.reason())),
+                "/admin/cluster/bootstrap" if request.method() == Method::POST => {
+                    let by = self.operator(request.headers(), from)?;
+                    is_bootstrap.store(true, Ordering::Relaxed);
+                    return self.bootstrap.serve(request, (&by, from, text)).await;
+                }
+                // The command asks this first, and so finds a wrong token before an upload.
+                "/admin/cluster" if request.headers().contains_key(AUTHORIZATION) => {
+                    self.operator(request.headers(), from)?;
+                }
+                _ => {}
+            }
+            let code = if self.waiting.is_empty() {
+                Code::NoCluster
+            } else {
+                Code::NotReady
+            };
+            Err(Problem::new(code, self.waiting.reason()))
         };
-        let problem = Problem::new(
-            code,
-            "this node's data directory is empty, and it belongs to no cluster yet: its log explains how to bootstrap or \
-             join one",
-        );
-        problem.respond(LockOperation::of(request), id.to_str().unwrap_or_default())
-    };
-    let headers = response.headers_mut();
-    headers.insert(SERVER, HeaderValue::from_static("evermind"));
-    headers.insert(HeaderName::from_static("x-request-id"), id);
-    response
+        let answer: Result<_, Problem> = answer.await;
+        let mut response = answer.unwrap_or_else(|problem| problem.respond(operation, text));
+        let headers = response.headers_mut();
+        headers.insert(SERVER, HeaderValue::from_static("evermind"));
+        headers.insert(HeaderName::from_static("x-request-id"), id);
+        response
+    }
+
+    fn operator(&self, headers: &HeaderMap, from: IpAddr) -> Result<Arc<str>, Problem> {
+        check_admin_token(
+            self.admin_tokens.as_ref(),
+            &self.address_rate,
+            headers,
+            from,
+        )
+    }
 }

@@ -1,11 +1,13 @@
 //! Operations on the cluster and its members, for the operator.
 
+use bytes::Bytes;
 use evermind_protocol::{
-    AuditPage, ClusterInfo, JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest,
+    AuditPage, Bootstrapped, ClusterInfo, FirstKeyRequest, JoinToken, JoinTokenRequest,
+    LeaderRequest, MemberRequest, NameRequest,
 };
 use http::Method;
 
-use super::{Call, Client, parse};
+use super::{Call, Client, encode, parse};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::response::Response;
@@ -18,6 +20,61 @@ impl Client {
         endpoint: &Endpoint,
     ) -> Result<Response<ClusterInfo>, Error> {
         parse(self.get_once(endpoint, "/admin/cluster").await?)
+    }
+
+    /// Asks the empty node at `endpoint` to create a cluster, from a `backup` of up to 1 GiB if one
+    /// is given. `members` are the peer addresses (`host:port`) of the initial members, including
+    /// that node. The cluster grants no new locks for `hold_off_ms`, up to 24 h. A node that has a
+    /// cluster changes nothing. The call is sent once, and can be repeated.
+    ///
+    /// # Errors
+    ///
+    /// A [temporary](Error::is_temporary) error if a member is unreachable,
+    /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if a member is not empty, and
+    /// [`Code::InvalidRequest`](crate::Code::InvalidRequest) for a wrong address, name,
+    /// certificate, clock or backup.
+    pub async fn bootstrap(
+        &self,
+        endpoint: &Endpoint,
+        members: &[String],
+        hold_off_ms: Option<u64>,
+        backup: Option<Bytes>,
+    ) -> Result<Response<Bootstrapped>, Error> {
+        let members = encode(&members.join(",")).to_string();
+        let hold_off = hold_off_ms.map(|ms| format!("&holdOff={ms}"));
+        let hold_off = hold_off.unwrap_or_default();
+        let path = format!("/admin/cluster/bootstrap?members={members}{hold_off}");
+        let call = Call {
+            body: backup,
+            media_type: "application/octet-stream",
+            ..Call::new(Method::POST, path)
+        };
+        parse(self.send_once(endpoint, call).await?)
+    }
+
+    /// Adds an API key that the caller has generated to the cluster's built-in licence. Changes
+    /// nothing if the key exists or was deleted, or the licence was revoked. Fails unless the key
+    /// has 16 to 256 visible ASCII characters.
+    pub async fn add_first_key(&self, api_key: &str) -> Result<(), Error> {
+        let request = FirstKeyRequest {
+            api_key: api_key.to_owned(),
+            soft_fail: false,
+        };
+        let call = Call::new(Method::POST, "/admin/cluster/first-key");
+        self.execute(call.json(&request)).await
+    }
+
+    /// Admits a node's name, so that the node joins by itself, or removes the name and its members.
+    /// Idempotent. Returns before the membership change is complete.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the other voters would have no
+    /// quorum and `force` is not set, or if the cluster version is below 2.
+    pub async fn change_name(&self, name: &str, request: &NameRequest) -> Result<(), Error> {
+        let path = format!("/admin/cluster/names/{}", encode(name));
+        self.execute(Call::new(Method::PUT, path).json(request))
+            .await
     }
 
     /// Returns up to `limit` (1 to 1000) audit events after the event with the id `after`, or the

@@ -69,7 +69,14 @@ impl Client {
     }
 
     pub(super) async fn get_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
-        let mut call = Call::get(path);
+        self.send_once(endpoint, Call::get(path)).await
+    }
+
+    pub(super) async fn send_once(
+        &self,
+        endpoint: &Endpoint,
+        mut call: Call,
+    ) -> Result<Reply, Error> {
         // A load balancer that forwards connections can then choose another node for the next call.
         call.closes = true;
         call.is_for_any_cluster = true;

@@ -20,6 +20,7 @@ const CODES: [string, string][] = [
   ['rate_limited', 'RateLimitedError'],
   ['limit_reached', 'RateLimitedError'],
   ['no_leader', 'UnavailableError'],
+  ['no_cluster', 'UnavailableError'],
   ['not_ready', 'UnavailableError'],
   ['restoring', 'UnavailableError'],
   ['stopping', 'UnavailableError'],

@@ -81,6 +81,7 @@ const BY_CODE: Record<string, [number, string]> = {
   rate_limited: [EXIT.limited, LATER],
   limit_reached: [EXIT.limited, LATER],
   no_leader: [EXIT.unavailable, 'a majority of the nodes is unreachable'],
+  no_cluster: [EXIT.unavailable, LATER],
   not_ready: [EXIT.unavailable, LATER],
   stopping: [EXIT.unavailable, LATER],
   outcome_unknown: [EXIT.unavailable, LATER],

@@ -86,8 +86,8 @@ export class AuthError extends EvermindError {}
 /** Too many requests, waits, locks or operations (`rate_limited`, `limit_reached`). */
 export class RateLimitedError extends EvermindError {}
 /**
- * The cluster is unavailable. With `no_leader`, `not_ready`, `restoring`, `stopping` or
- * `wrong_cluster` (only nodes of an older cluster responded), the request had no effect. With
+ * The cluster is unavailable. With `no_leader`, `no_cluster`, `not_ready`, `restoring`, `stopping`
+ * or `wrong_cluster` (only nodes of an older cluster responded), the request had no effect. With
  * `unreachable`, no node responded, and a request that was sent before its connection broke may
  * have taken effect.
  */
@@ -136,6 +136,7 @@ const BY_CODE: Record<string, typeof EvermindError> = {
   rate_limited: RateLimitedError,
   limit_reached: RateLimitedError,
   no_leader: UnavailableError,
+  no_cluster: UnavailableError,
   not_ready: UnavailableError,
   restoring: UnavailableError,
   stopping: UnavailableError,
@@ -157,9 +158,15 @@ const BY_CODE: Record<string, typeof EvermindError> = {
  * request can be retried.
  */
 export function isNothingDone(error: EvermindError | undefined): boolean {
-  return ['no_leader', 'not_ready', 'restoring', 'stopping', 'wrong_cluster', 'internal'].includes(
-    error?.code ?? '',
-  );
+  return [
+    'no_leader',
+    'no_cluster',
+    'not_ready',
+    'restoring',
+    'stopping',
+    'wrong_cluster',
+    'internal',
+  ].includes(error?.code ?? '');
 }
 
 /** Creates an error of the class for its code. */

@@ -930,6 +930,80 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/cluster/bootstrap": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Bootstrap a cluster
+         * @description Send this to an empty node that is one of `members`. The node first checks that every member
+         *     responds, is empty, and has the right address, name and certificate; otherwise nothing is
+         *     recorded. A node that belongs to a cluster changes nothing, and returns that cluster's id. So
+         *     repeat the request after 503 or a lost connection.
+         *
+         *     To restore a backup of up to 1 GiB, send it as the body. The node then becomes the first member,
+         *     and the others join by name.
+         *
+         *     The nodes cannot know whether an earlier cluster has lost its disks, and clients still hold its
+         *     locks. `evermind cluster bootstrap` keeps a record to detect that.
+         */
+        post: operations["bootstrapCluster"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/first-key": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Add the first API key
+         * @description The key belongs to the built-in licence of the identity `default`, and can acquire and read. The
+         *     request changes nothing if the key exists or was deleted, or if that licence was revoked.
+         *     Requires cluster version 2.
+         */
+        post: operations["addFirstApiKey"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/cluster/names/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Admit a name, or remove it
+         * @description An empty node with an admitted name joins by itself, in the given role. A member that has the
+         *     name keeps its role. With `leaving`, the name is no longer admitted, and the leader removes the
+         *     members of that name; without `force`, only if the remaining voters have a reachable quorum.
+         *     Repeating a request changes nothing. Requires cluster version 2.
+         */
+        put: operations["changeName"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/cluster/tokens": {
         parameters: {
             query?: never;
@@ -1047,7 +1121,7 @@ export interface paths {
         /**
          * Check that this node can serve requests
          * @description A node is ready if it has a leader, has applied every log entry that was committed when it
-         *     started, and its disk is not stalled.
+         *     started, its disk is not stalled, and it votes, unless it is meant to be a learner.
          */
         get: operations["readyz"];
         put?: never;
@@ -1508,6 +1582,11 @@ export interface components {
             /** @description The waiter's owner label, if it sent one. */
             owner?: string;
         };
+        /** @description The response to a bootstrap request. */
+        BootstrapResponse: {
+            /** @description The first 8 hexadecimal digits of the cluster's random id. */
+            clusterId: string;
+        };
         /** @description The cluster status as reported by one node. */
         ClusterStatus: {
             /**
@@ -1725,6 +1804,21 @@ export interface components {
          * @description The bytes of a file.
          */
         File: string;
+        /**
+         * @description A request to add the first API key of a cluster.
+         * @example {
+         *       "apiKey": "evk_a-long-random-api-key"
+         *     }
+         */
+        FirstKeyRequest: {
+            /** @description The secret API key, which the caller has generated: 16 to 256 visible ASCII characters. */
+            apiKey: string;
+            /**
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
+        };
         /** @description The response to a successful force-release. */
         ForceReleaseResponse: {
             /**
@@ -2401,6 +2495,34 @@ export interface components {
              */
             softFail?: boolean | null;
         };
+        /**
+         * @description A request to admit a name, or to remove it.
+         * @example {
+         *       "role": "voter"
+         *     }
+         */
+        NameRequest: {
+            /**
+             * @description The member's target role. The leader changes the membership until the member has this role.
+             *
+             *     - `voter`: The member votes and counts towards the quorum.
+             *     - `learner`: The member replicates the log but does not vote.
+             *     - `leaving`: The member is to be removed from the cluster.
+             * @enum {string}
+             */
+            role: "voter" | "learner" | "leaving";
+            /**
+             * @description If true, a request to remove a voter is accepted even if too few other voters are up to form
+             *     a quorum. The voter keeps its vote until enough of the others are up.
+             * @default false
+             */
+            force?: boolean | null;
+            /**
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
+        };
         /** @description The quota usage in an earlier period. */
         PastUsage: {
             /**
@@ -3002,6 +3124,18 @@ export interface components {
             };
         };
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
+        ClusterConflict: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         ClusterConflictLogged: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -3383,8 +3517,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
-        NoLeaderOrNotReadyOrStopping: {
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNoClusterOrNotReadyOrStopping: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3396,22 +3530,8 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `no_leader`: The cluster has no leader; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
-        NoLeaderOrNotReadyOrStoppingLogged: {
-            headers: {
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Log-Index": components["headers"]["LogIndex"];
-                "Evermind-Region": components["headers"]["Region"];
-                "Retry-After": components["headers"]["RetryAfter"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-        NoLeaderOrNotReadyOrStoppingSoftLogged: {
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNoClusterOrNotReadyOrStoppingLogged: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -3424,8 +3544,76 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-        NoLeaderOrRestoringOrStoppingSoftLogged: {
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNoClusterOrRestoringOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNoClusterOrStopping: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done */
+        NoLeaderOrNoClusterOrStoppingLogged: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNoClusterOrStoppingSoft: {
+            headers: {
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNoClusterOrStoppingSoftLogged: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
@@ -3440,33 +3628,6 @@ export interface components {
         };
         /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrStopping: {
-            headers: {
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Region": components["headers"]["Region"];
-                "Retry-After": components["headers"]["RetryAfter"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
-        NoLeaderOrStoppingLogged: {
-            headers: {
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Log-Index": components["headers"]["LogIndex"];
-                "Evermind-Region": components["headers"]["Region"];
-                "Retry-After": components["headers"]["RetryAfter"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
-        NoLeaderOrStoppingSoft: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3984,7 +4145,7 @@ export interface operations {
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             423: components["responses"]["LockHeldOrEvictedSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrRestoringOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrRestoringOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4037,7 +4198,7 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4090,7 +4251,7 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4132,7 +4293,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaType"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
         };
     };
     listLocks: {
@@ -4178,7 +4339,7 @@ export interface operations {
             404: components["responses"]["LockNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     forceReleaseLockByQuery: {
@@ -4222,7 +4383,7 @@ export interface operations {
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4270,7 +4431,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4312,7 +4473,7 @@ export interface operations {
             404: components["responses"]["LockNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     forceReleaseLock: {
@@ -4357,7 +4518,7 @@ export interface operations {
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4405,7 +4566,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4448,7 +4609,7 @@ export interface operations {
             404: components["responses"]["LockNotFoundOrNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     forceReleaseLockAsOperator: {
@@ -4494,7 +4655,7 @@ export interface operations {
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4544,7 +4705,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4593,7 +4754,7 @@ export interface operations {
             404: components["responses"]["LockNotFoundOrNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     forceReleaseLockByQueryAsOperator: {
@@ -4639,7 +4800,7 @@ export interface operations {
             409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4690,7 +4851,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4735,7 +4896,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listWaitersAsOperator: {
@@ -4781,7 +4942,7 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listWaitersByQuery: {
@@ -4824,7 +4985,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listWaitersByQueryAsOperator: {
@@ -4870,7 +5031,7 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     evictWaiter: {
@@ -4910,7 +5071,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4952,7 +5113,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -4994,7 +5155,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5037,7 +5198,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5079,7 +5240,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     openSession: {
@@ -5131,7 +5292,7 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             422: components["responses"]["IdempotencyMismatchSoftLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5177,7 +5338,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5221,7 +5382,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5259,7 +5420,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5299,7 +5460,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5350,7 +5511,7 @@ export interface operations {
             410: components["responses"]["CursorGone"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
         };
     };
     getCluster: {
@@ -5383,7 +5544,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     getRetryCosts: {
@@ -5422,7 +5583,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     getLockStatistics: {
@@ -5463,7 +5624,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     getArrivals: {
@@ -5500,7 +5661,7 @@ export interface operations {
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listApiKeys: {
@@ -5660,7 +5821,7 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     createLicence: {
@@ -5704,7 +5865,7 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             500: components["responses"]["InternalSoftLogged"];
-            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5741,7 +5902,7 @@ export interface operations {
             404: components["responses"]["LicenceNotFoundOrNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     revokeLicence: {
@@ -5776,7 +5937,7 @@ export interface operations {
             404: components["responses"]["LicenceNotFoundOrNotFoundLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5822,7 +5983,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5860,7 +6021,7 @@ export interface operations {
             404: components["responses"]["LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -5897,7 +6058,7 @@ export interface operations {
             404: components["responses"]["LicenceNotFoundOrNotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listSessionsAsOperator: {
@@ -5940,7 +6101,7 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     closeSessionAsOperator: {
@@ -5979,7 +6140,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -6030,7 +6191,7 @@ export interface operations {
             410: components["responses"]["CursorGone"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrNotReadyOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
         };
     };
     listAuditEvents: {
@@ -6070,7 +6231,7 @@ export interface operations {
             410: components["responses"]["AuditDropped"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     downloadBackup: {
@@ -6103,7 +6264,7 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     getClusterAsOperator: {
@@ -6136,7 +6297,143 @@ export interface operations {
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStopping"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    bootstrapCluster: {
+        parameters: {
+            query: {
+                /** @description The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas. */
+                members: string;
+                /** @description The time in ms for which the cluster grants no new locks, up to 24 h. The default is 0, or with a backup its longest recent lease. */
+                holdOff?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/octet-stream": components["schemas"]["File"];
+            };
+        };
+        responses: {
+            /** @description The node belongs to this cluster */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BootstrapResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            408: components["responses"]["RequestTimeout"];
+            409: components["responses"]["ClusterConflict"];
+            413: components["responses"]["BodyTooLarge"];
+            415: components["responses"]["UnsupportedMediaType"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
+        };
+    };
+    addFirstApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["FirstKeyRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The key was added, now or earlier */
+            204: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    changeName: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The node's name: a DNS name or an IP address. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NameRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The change is recorded */
+            204: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
     createJoinToken: {
@@ -6179,7 +6476,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaType"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStoppingSoft"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoft"];
         };
     };
     changeMember: {
@@ -6224,7 +6521,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaTypeLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -6266,7 +6563,7 @@ export interface operations {
             415: components["responses"]["UnsupportedMediaType"];
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrStoppingSoft"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoft"];
         };
     };
     endHoldOff: {
@@ -6299,7 +6596,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
@@ -6333,7 +6630,7 @@ export interface operations {
             409: components["responses"]["ClusterConflictLogged"];
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrStoppingLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };

@@ -1,0 +1,98 @@
+//! The two calls of a bootstrap, as a member serves them. `server/starting` serves an empty node.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use evermind_lock::command::Action;
+use evermind_lock::level::LEVEL_MIN;
+use evermind_lock::names::IdentityId;
+use evermind_lock::table::LockTable;
+use evermind_protocol::FirstKeyRequest;
+use evermind_raft::api::{Consistency, NodeError};
+use http::{Request, Response};
+
+use crate::backend::Backend;
+use crate::contract::cluster::{BootstrapQuery, bootstrapped};
+use crate::contract::decode;
+use crate::contract::encode::json;
+use crate::contract::problem::Problem;
+use crate::contract::secrets::{BOOTSTRAP_IDENTITY, chosen_key_fault, hash};
+use crate::request::extract::{Operator, Query};
+#[cfg(test)]
+use crate::request::parameters as param;
+use crate::request::state::AppState;
+use crate::request::{body, respond};
+use crate::routes::audit::{self, Sender};
+
+/// Bootstrap a cluster
+///
+/// Send this to an empty node that is one of `members`. The node first checks that every member
+/// responds, is empty, and has the right address, name and certificate; otherwise nothing is
+/// recorded. A node that belongs to a cluster changes nothing, and returns that cluster's id. So
+/// repeat the request after 503 or a lost connection.
+///
+/// To restore a backup of up to 1 GiB, send it as the body. The node then becomes the first member,
+/// and the others join by name.
+///
+/// The nodes cannot know whether an earlier cluster has lost its disks, and clients still hold its
+/// locks. `evermind cluster bootstrap` keeps a record to detect that.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/cluster/bootstrap", operation_id = "bootstrapCluster",
+    params(param::Bootstrap),
+    request_body(content = ref("#/components/schemas/File"),
+        content_type = "application/octet-stream"),
+    responses((status = 200, description = "The node belongs to this cluster",
+        body = ref("#/components/schemas/BootstrapResponse"))),
+    extensions(("x-errors" = json!("ClusterConflict NotReady"))),
+))]
+pub(crate) async fn create<B: Backend>(
+    _: Operator,
+    State(state): State<Arc<AppState<B>>>,
+    Query(_): Query<BootstrapQuery>,
+) -> Response<Body> {
+    json(&bootstrapped(state.events.cluster_id))
+}
+
+/// Add the first API key
+///
+/// The key belongs to the built-in licence of the identity `default`, and can acquire and read. The
+/// request changes nothing if the key exists or was deleted, or if that licence was revoked.
+/// Requires cluster version 2.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/cluster/first-key", operation_id = "addFirstApiKey",
+    request_body(content = ref("#/components/schemas/FirstKeyRequest")),
+    responses((status = 204, description = "The key was added, now or earlier")),
+    extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
+))]
+pub(crate) async fn first_key<B: Backend>(
+    operator: Operator,
+    sender: Sender,
+    State(state): State<Arc<AppState<B>>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = body::take(request, state.limits.body_timeout).await?;
+    let wanted: FirstKeyRequest = decode::body_with_secrets(&bytes)?;
+    let added = async {
+        if let Some(fault) = chosen_key_fault(&wanted.api_key) {
+            return Err(Problem::invalid(fault));
+        }
+        let hash = hash(wanted.api_key.as_bytes());
+        let identity = IdentityId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
+        let read = |table: &LockTable| {
+            let is_known = table.api_key(&hash).is_some() || table.is_refused(&hash, &identity);
+            (is_known, table.level())
+        };
+        match respond::read_table(&state, Consistency::Linearizable, read).await? {
+            (true, _) => Ok(respond::no_content()),
+            // A leader of version 0.1.0 accepts this action only from itself.
+            (false, LEVEL_MIN) => Err(NodeError::NotUpgraded.into()),
+            (false, _) => {
+                let action = Action::AddApiKey { hash, identity };
+                audit::change(&state, (operator, sender), action).await
+            }
+        }
+    };
+    let added: Result<_, Problem> = added.await;
+    added.map_err(|problem| problem.soften(wanted.soft_fail))
+}

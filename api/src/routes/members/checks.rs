@@ -1,0 +1,46 @@
+//! Refuses membership changes that would cost the cluster its majority, or a voter its replacement.
+
+use evermind_lock::command::NodeId;
+use evermind_protocol::Code;
+use evermind_raft::api::ClusterStatus;
+use futures_util::future::join_all;
+
+use crate::backend::Backend;
+use crate::contract::cluster::label;
+use crate::contract::problem::Problem;
+
+/// Returns the error for a change that takes the replacement `node` away from the voter `old`.
+pub(super) fn deserts(status: &ClusterStatus, node: NodeId, old: NodeId) -> Problem {
+    let (new, leaving) = (label(status, node), label(status, old));
+    let detail = format!(
+        "{new} is replacing {leaving}, so this change would leave node {old} without a replacement: first cancel the removal of node {old} with `evermind cluster promote {old}`"
+    );
+    Problem::new(Code::ClusterConflict, detail)
+}
+
+/// Fails if the voters other than `nodes` have no reachable quorum. The voters are probed, because
+/// a follower has no liveness information, and a leader's may be seconds old.
+pub(super) async fn check_majority_without<B: Backend>(
+    backend: &B,
+    status: &ClusterStatus,
+    nodes: &[NodeId],
+) -> Result<(), Problem> {
+    let others = status.members.iter();
+    let others = others.filter(|member| member.voter && !nodes.contains(&member.id));
+    let probes = others.map(|other| async move {
+        let is_up = backend.responds(other.id).await;
+        (!is_up).then(|| label(status, other.id))
+    });
+    let probes = join_all(probes).await;
+    let others = probes.len();
+    let down: Vec<_> = probes.into_iter().flatten().collect();
+    if down.is_empty() || 2 * down.len() < others {
+        return Ok(());
+    }
+    let nodes: Vec<_> = nodes.iter().map(|node| label(status, *node)).collect();
+    let (nodes, down) = (nodes.join(" and "), down.join(" and "));
+    let detail = format!(
+        "without {nodes} the other voters would have no majority: no response from {down}. Start or remove {down} first, or force the change"
+    );
+    Err(Problem::new(Code::ClusterConflict, detail))
+}
