@@ -187,7 +187,7 @@ fn unusable(path: &Path, error: &dyn std::error::Error) -> Failure {
     Failure::caused_by(&format!("cannot use backup {}", path.display()), error)
 }
 
-fn damaged(path: &Path, error: &dyn std::error::Error) -> Failure {
+pub(crate) fn damaged(path: &Path, error: &dyn std::error::Error) -> Failure {
     unusable(path, error)
         .hint("use another backup: a damaged or incomplete backup cannot be partially restored")
 }

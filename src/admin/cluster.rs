@@ -1,9 +1,18 @@
 //! `evermind cluster`: cluster status and membership.
 
+mod bootstrap;
+mod config_map;
+mod context;
+mod majority;
 mod members;
 pub(crate) mod mixture;
+mod names;
+mod ok_to_stop;
 pub(crate) mod quorum;
+mod select;
 pub(crate) mod status;
+mod table;
+mod token;
 pub(crate) mod views;
 mod wait;
 
@@ -13,21 +22,21 @@ use clap::Subcommand;
 use evermind_process::exit::Failure;
 
 use crate::admin::backup::RecoverArgs;
-use crate::cli::connection::Connection;
+use crate::cli::status_connection::StatusConnection;
 
 /// Show cluster status and manage members
 ///
-/// Without a subcommand, shows the status that each node reports, and warns if a voter is down. The
-/// nodes may disagree during an election. Exits with code 69 if no majority of the voters agrees on
-/// a leader, if the nodes belong to different clusters, or if the status cannot be determined:
-/// --url must reach the leader or every voter.
+/// Without a subcommand, shows the members and the health of the cluster, and warns if a voter is
+/// down. Exits with code 69 if no majority of the voters agrees on a leader, if the nodes belong to
+/// different clusters, or if the status cannot be determined: the URLs must reach the leader or
+/// every voter.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    connection: Connection,
+    connection: StatusConnection,
     /// Print the nodes' responses as JSON
     #[arg(long)]
     json: bool,
@@ -35,15 +44,24 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Bootstrap(bootstrap::Args),
     #[command(flatten)]
     Members(members::Command),
+    OkToStop(ok_to_stop::Args),
     Recover(RecoverArgs),
+    EndHoldOff(crate::admin::backup::EndHoldOffArgs),
+    #[command(hide = true)]
+    Token(token::Args),
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         None => status::run(&args.connection, args.json),
+        Some(Command::Bootstrap(args)) => bootstrap::run(args),
+        Some(Command::OkToStop(args)) => ok_to_stop::run(args),
+        Some(Command::Token(args)) => token::run(args),
         Some(Command::Members(command)) => members::run(command),
+        Some(Command::EndHoldOff(args)) => crate::admin::backup::end_hold_off(args),
         Some(Command::Recover(args)) => crate::admin::backup::recover(args),
     }
 }

@@ -89,7 +89,7 @@ impl Nodes {
     }
 
     /// Returns a reader of the non-empty variables that apply to the selected cluster.
-    pub(super) fn variables(&self) -> Result<impl Fn(&str) -> Option<OsString> + use<>, Failure> {
+    pub(crate) fn variables(&self) -> Result<impl Fn(&str) -> Option<OsString> + use<>, Failure> {
         let apply = !self.target()?.ignores_variables;
         Ok(move |name: &str| std::env::var_os(name).filter(|value| apply && !value.is_empty()))
     }

@@ -1,6 +1,7 @@
 //! The subcommands of `evermind`.
 
 mod bench_command;
+mod contexts;
 mod dev;
 mod doctor;
 mod events;
@@ -9,7 +10,8 @@ mod hostile_text;
 mod keys_command;
 mod lock_command;
 mod lock_run;
-mod one_address;
+mod manual;
+pub(crate) mod one_address;
 mod optimize;
 #[cfg(target_os = "linux")]
 mod other_user;

@@ -1,15 +1,20 @@
 //! Cluster operation: crashes, partitions, restarts, membership changes and backups.
 
 mod backup;
+mod certificates;
+mod bootstrap;
 mod crash;
 mod damaged_snapshot;
 mod failover;
 mod followers;
+mod init;
 mod isolated_nodes;
 mod members;
+mod names;
 mod older_copies;
 mod one_way_partition;
 mod regions;
 mod rolling_restart;
+mod seeds;
 mod single_node;
 mod startup_errors;

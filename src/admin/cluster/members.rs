@@ -1,257 +1,259 @@
 //! The commands that change cluster membership.
 
+mod args;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Subcommand;
-use evermind_client::{
-    Client, ClusterInfo, Code, Error, JoinToken, JoinTokenRequest, MemberRequest, Response,
-    WantedRole,
-};
+use evermind_client::{Client, ClusterInfo, Code, Error, MemberRequest, WantedRole};
+use evermind_lock::names::NodeName;
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
-use evermind_process::say;
 use serde_json::json;
 
+pub(super) use self::args::Command;
 use super::quorum::Quorum;
-use super::views::{self, View, query_all};
-use super::wait::{Goal, wait};
-use crate::cli::admin_connection::AdminConnection;
+use super::select::{self, Selected};
+use super::views::{self, QUERY_TIMEOUT, View, query_all};
+use super::wait::{Goal, poll, wait};
+use super::{context, names};
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
 
 /// Timeout for a node to apply the new cluster version.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Subcommand)]
-pub(super) enum Command {
-    /// Create a join token for a new node
-    ///
-    /// Start the new node with an empty --data-dir:
-    ///   evermind serve --join n1:7610 --join-token-file token --data-dir /var/lib/evermind …
-    /// If the new node has the address of a failed member, it replaces that member.
-    #[command(verbatim_doc_comment)]
-    Token {
-        /// Number of nodes that may join with the token
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
-        uses: u32,
-        /// Time until the token expires
-        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
-        ttl: Duration,
-        /// Id of the member to replace. The new node replaces it once the new node has stayed
-        /// caught up with the leader for 10 s. The two nodes may have different addresses
-        #[arg(long, value_name = "NODE", conflicts_with_all = ["uses", "no_replace"])]
-        replaces: Option<u64>,
-        /// Reject a new node that has the address of an existing member
-        #[arg(long)]
-        no_replace: bool,
-        #[command(flatten)]
-        common: Common,
-    },
-    /// Promote a learner to a voter once it has caught up
-    Promote {
-        #[arg(help = NODE)]
-        node: u64,
-        #[command(flatten)]
-        change: Change,
-    },
-    /// Demote a voter to a learner
-    Demote {
-        #[arg(help = NODE)]
-        node: u64,
-        #[command(flatten)]
-        change: Change,
-        #[command(flatten)]
-        anyway: Anyway,
-    },
-    /// Remove a node from the cluster; its id is never reused
-    ///
-    /// The node exits with an error once it has been removed. To add it again, join it with an
-    /// empty --data-dir.
-    #[command(verbatim_doc_comment)]
-    Remove {
-        #[arg(help = NODE)]
-        node: u64,
-        #[command(flatten)]
-        change: Change,
-        #[command(flatten)]
-        anyway: Anyway,
-    },
-    /// Replace a member with a newly joined node in one step
-    Replace {
-        /// Id of the node to remove
-        old: u64,
-        /// Id of the node that replaces it
-        new: u64,
-        #[command(flatten)]
-        change: Change,
-    },
-    /// Transfer leadership to another node
-    TransferLeader {
-        /// Id of the new leader [default: the node with the most recent log]
-        node: Option<u64>,
-        #[command(flatten)]
-        common: Common,
-    },
-    /// Finalise a rolling upgrade by raising the cluster version
-    ///
-    /// Run this once every node runs the new binary. It enables the new version's features; older
-    /// binaries can no longer be started afterwards.
-    #[command(verbatim_doc_comment)]
-    Upgrade {
-        #[command(flatten)]
-        common: Common,
-    },
-    /// Wait until every node is up and all membership changes are complete
-    Wait {
-        /// Maximum time to wait; exits with code 69 on timeout
-        #[arg(long, value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
-        timeout: Duration,
-        #[command(flatten)]
-        common: Common,
-    },
+/// The reason why a command stops. With `--json`, a failed request prints the server's response.
+enum Stop {
+    Request(Error),
+    Other(Failure),
 }
 
-const NODE: &str = "Node id, as shown by `evermind cluster`";
-
-#[derive(Debug, clap::Args)]
-pub(super) struct Common {
-    #[command(flatten)]
-    connection: AdminConnection,
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Request(error)
+    }
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Change {
-    #[command(flatten)]
-    common: Common,
-    /// Maximum time to wait for the change; the change continues after a timeout
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = humantime::parse_duration)]
-    timeout: Duration,
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Other(failure)
+    }
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Anyway {
-    /// Proceed even if the other voters that are up do not form a quorum; the change takes effect
-    /// once enough voters are up
-    #[arg(long)]
-    force: bool,
+struct Operator<'a> {
+    client: Client,
+    /// The client for status queries.
+    observer: Client,
+    /// The status at the start of the command.
+    views: Vec<View>,
+    /// The name of the context in use.
+    context: Option<&'a str>,
 }
 
 pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
-    let common = match command {
-        Command::Token { common, .. }
-        | Command::TransferLeader { common, .. }
-        | Command::Upgrade { common }
-        | Command::Wait { common, .. } => common,
-        Command::Promote { change, .. }
-        | Command::Demote { change, .. }
-        | Command::Remove { change, .. }
-        | Command::Replace { change, .. } => &change.common,
-    };
-    let client = common.connection.client()?;
-    let observer = common.connection.client()?;
-    let observer = observer.with_response_timeout(QUERY_TIMEOUT);
-    let outcome = single_threaded()?.block_on(carry_out(command, &client, &observer))?;
-    output::print(common.json, outcome, to_failure)
-}
-
-/// Runs a `cluster` subcommand. The inner `Result` holds the error of a failed API request.
-async fn carry_out(
-    command: &Command,
-    client: &Client,
-    observer: &Client,
-) -> Result<Result<Output, Error>, Failure> {
+    let common = command.common();
+    let (client, runtime) = (common.connection.client()?, single_threaded()?);
+    let observer = client.clone().with_response_timeout(QUERY_TIMEOUT);
+    let views = runtime.block_on(query_all(&observer, true));
     // With nodes of two clusters in --url, the change could go to either cluster.
-    let views = query_all(observer, true).await;
     if let Some(failure) = views::mixed(&views) {
         return Err(failure);
     }
-    let (node, role, replaces, change, force) = match command {
-        Command::Token {
-            uses,
-            ttl,
-            replaces,
-            no_replace,
-            ..
-        } => {
-            let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-            let request = JoinTokenRequest {
-                uses: Some(*uses),
-                ttl_ms: Some(ttl_ms),
-                replaces: *replaces,
-                no_replace: *no_replace,
-                soft_fail: false,
-            };
-            let created = client.create_join_token(&request).await;
-            return Ok(created.map(|token| show_token(token, *uses)));
-        }
-        Command::TransferLeader { node, .. } => {
-            let transferred = client.transfer_leadership(*node).await;
-            let leader = node.map_or_else(|| "another node".to_owned(), |n| format!("node {n}"));
-            return Ok(transferred.map(|()| done(&format!("{leader} is now the leader"))));
-        }
-        Command::Upgrade { .. } => {
-            if let Err(error) = client.raise_level().await {
-                return Ok(Err(error));
+    let operator = Operator {
+        client,
+        observer,
+        views,
+        context: common.connection.nodes.context()?.map(|(name, _)| name),
+    };
+    let outcome = match runtime.block_on(operator.carry_out(command)) {
+        Ok(text) => Ok(Output {
+            json: json!({ "done": text }).to_string(),
+            text: text + "\n",
+        }),
+        Err(Stop::Request(error)) => Err(error),
+        Err(Stop::Other(failure)) => return Err(failure),
+    };
+    output::print(common.json, outcome, to_failure)
+}
+
+impl Operator<'_> {
+    /// Runs a command, and returns the sentence that describes its result.
+    async fn carry_out(&self, command: &Command) -> Result<String, Stop> {
+        let texts = |names: &[NodeName]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
+        Ok(match command {
+            Command::Add {
+                names,
+                learner,
+                no_wait,
+                change,
+            } => {
+                let timeout = (!no_wait).then_some(change.timeout);
+                self.add(&texts(names), *learner, timeout).await?
             }
-            let level = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?.level;
-            return Ok(Ok(done(&format!("the cluster version is {level}"))));
+            Command::Set { names, change } => self.set(&texts(names), change.timeout).await?,
+            Command::Remove {
+                node,
+                change,
+                anyway,
+            } => self.remove(node, anyway.force, change.timeout).await?,
+            Command::Promote { node, change } => {
+                let (_, id) = select::members(&self.status().await?, node)?;
+                let role = (WantedRole::Voter, None);
+                self.change(id, role, false, change.timeout).await?;
+                format!("{} is a voter", self.label(id))
+            }
+            Command::Demote {
+                node,
+                change,
+                anyway,
+            } => {
+                let (_, id) = select::members(&self.status().await?, node)?;
+                let role = (WantedRole::Learner, None);
+                self.change(id, role, anyway.force, change.timeout).await?;
+                format!("{} is a learner", self.label(id))
+            }
+            Command::Replace { old, new, change } => {
+                let cluster = self.status().await?;
+                let (old, _) = select::members(&cluster, old)?;
+                let (_, new) = select::members(&cluster, new)?;
+                if old == new {
+                    let failure = Failure::usage("a node cannot replace itself");
+                    return Err(failure.hint("`evermind cluster` shows the nodes").into());
+                }
+                let role = (WantedRole::Voter, Some(old));
+                self.change(new, role, false, change.timeout).await?;
+                format!("{} replaced {}", self.label(new), self.label(old))
+            }
+            Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
+            Command::Upgrade { .. } => {
+                self.client.raise_level().await?;
+                let cluster = wait(&self.observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?;
+                format!("the cluster version is {}", cluster.level)
+            }
+            Command::Wait { timeout, .. } => {
+                wait(&self.observer, *timeout, Goal::AllUp).await?;
+                "all nodes are up; no changes are pending".to_owned()
+            }
+        })
+    }
+
+    /// Returns a status in which to look up names.
+    async fn status(&self) -> Result<ClusterInfo, Failure> {
+        let any = |views: &[View], _| {
+            let best = views::best(views).cloned();
+            best.ok_or_else(|| views::why_no_leader(views))
+        };
+        if let Some(cluster) = views::best(&self.views) {
+            return Ok(cluster.clone());
         }
-        Command::Wait { timeout, .. } => {
-            wait(observer, *timeout, Goal::AllUp).await?;
-            return Ok(Ok(done("all nodes are up; no changes are pending")));
+        let cluster = poll((&self.observer, true), QUERY_TIMEOUT, any).await?;
+        cluster.map_err(|why| {
+            let hint = "check that the cluster is running, and the URLs of the context or --url";
+            Failure::new(why).hint(hint).code(UNAVAILABLE)
+        })
+    }
+
+    fn label(&self, id: u64) -> String {
+        views::label(&self.views, id)
+    }
+
+    async fn add(
+        &self,
+        names: &[String],
+        is_learner: bool,
+        timeout: Option<Duration>,
+    ) -> Result<String, Stop> {
+        let role = if is_learner {
+            WantedRole::Learner
+        } else {
+            WantedRole::Voter
+        };
+        names::change(&self.client, names, role, false).await?;
+        context::update(self.context, names, &[])?;
+        let Some(timeout) = timeout else {
+            return Ok(format!("admitted {}", names.join(", ")));
+        };
+        wait(&self.observer, timeout, Goal::Added(names)).await?;
+        Ok(format!("added {}", names.join(", ")))
+    }
+
+    async fn set(&self, names: &[String], timeout: Duration) -> Result<String, Stop> {
+        let names::Difference { added, removed } =
+            names::compare(&self.observer, names, timeout).await?;
+        names::change(&self.client, &added, WantedRole::Voter, false).await?;
+        // A node would check each removal alone, and count the other leaving voters as down.
+        names::change(&self.client, &removed, WantedRole::Leaving, true).await?;
+        context::update(self.context, &added, &removed)?;
+        wait(&self.observer, timeout, Goal::Removed(&removed)).await?;
+        let changes = [("admitted", added), ("removed", removed)].into_iter();
+        let changes = changes.filter(|(_, names)| !names.is_empty());
+        let changes = changes.map(|(verb, names)| format!("{verb} {}", names.join(", ")));
+        let changes = changes.reduce(|all, next| format!("{all}; {next}"));
+        Ok(changes.unwrap_or_else(|| "these names are admitted already".to_owned()))
+    }
+
+    async fn remove(&self, node: &str, force: bool, timeout: Duration) -> Result<String, Stop> {
+        let name = match Selected::find(&self.status().await?, node)? {
+            Selected::Name(name) => [name],
+            Selected::Id(id) => {
+                let role = (WantedRole::Leaving, None);
+                self.change(id, role, force, timeout).await?;
+                return Ok(format!("{} has left the cluster", self.label(id)));
+            }
+        };
+        names::change(&self.client, &name, WantedRole::Leaving, force).await?;
+        context::update(self.context, &[], &name)?;
+        wait(&self.observer, timeout, Goal::Removed(&name)).await?;
+        Ok(format!("{} has left the cluster", name[0]))
+    }
+
+    async fn transfer(&self, node: Option<&str>) -> Result<String, Stop> {
+        let id = match node {
+            Some(node) => Some(select::members(&self.status().await?, node)?.1),
+            None => None,
+        };
+        self.client.transfer_leadership(id).await?;
+        let leader = match id {
+            Some(id) => Some(id),
+            None => views::best(&query_all(&self.observer, true).await).and_then(|now| now.leader),
+        };
+        let leader = leader.map_or_else(|| "another node".to_owned(), |id| self.label(id));
+        Ok(format!("{leader} is now the leader"))
+    }
+
+    /// Gives the member `node` a role, in which it may replace another member, and waits for that.
+    async fn change(
+        &self,
+        node: u64,
+        (role, replaces): (WantedRole, Option<u64>),
+        force: bool,
+        timeout: Duration,
+    ) -> Result<(), Stop> {
+        if role != WantedRole::Voter && !force {
+            check_rest(&self.views, node)?;
         }
-        Command::Promote { node, change } => (*node, WantedRole::Voter, None, change, false),
-        Command::Demote {
+        let mut request = MemberRequest {
+            role: role.clone(),
+            replaces,
+            ..MemberRequest::default()
+        };
+        match self.client.change_member(node, &request).await {
+            // Send `force` only when needed, because version 0.1.0 rejects the field.
+            Err(error) if force && error.code() == Some(&Code::ClusterConflict) => {
+                request.force = true;
+                self.client.change_member(node, &request).await?;
+            }
+            changed => changed?,
+        }
+        let goal = Goal::Changed {
             node,
-            change,
-            anyway,
-        } => (*node, WantedRole::Learner, None, change, anyway.force),
-        Command::Remove {
-            node,
-            change,
-            anyway,
-        } => (*node, WantedRole::Leaving, None, change, anyway.force),
-        Command::Replace { old, new, change } => {
-            (*new, WantedRole::Voter, Some(*old), change, false)
-        }
-    };
-    if role != WantedRole::Voter && !force {
-        check_rest(&views, node)?;
+            role: &role,
+            replaces,
+        };
+        wait(&self.observer, timeout, goal).await?;
+        Ok(())
     }
-    let mut request = MemberRequest {
-        role: role.clone(),
-        replaces,
-        ..MemberRequest::default()
-    };
-    let mut changed = client.change_member(node, &request).await;
-    // Send `force` only when needed, because version 0.1.0 rejects the field.
-    if force
-        && changed
-            .as_ref()
-            .is_err_and(|error| error.code() == Some(&Code::ClusterConflict))
-    {
-        request.force = true;
-        changed = client.change_member(node, &request).await;
-    }
-    if let Err(error) = changed {
-        return Ok(Err(error));
-    }
-    let goal = Goal::Changed {
-        node,
-        role: &role,
-        replaces,
-    };
-    wait(observer, change.timeout, goal).await?;
-    Ok(Ok(done(&match (role, replaces) {
-        (WantedRole::Leaving, _) => format!("node {node} has left the cluster"),
-        (_, Some(old)) => format!("node {node} replaced node {old}"),
-        (role, None) => format!("node {node} is a {role}"),
-    })))
 }
 
 /// Fails if removing `node` from the voters would leave no quorum of live voters. Servers newer
@@ -262,39 +264,13 @@ fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let Some(down) = quorum.and_then(|quorum| quorum.too_few_without(node)) else {
         return Ok(());
     };
-    let down: Vec<_> = down.iter().map(|id| format!("node {id}")).collect();
-    let down = down.join(" and ");
+    let down: Vec<_> = down.iter().map(|id| views::label(views, *id)).collect();
+    let (node, down) = (views::label(views, node), down.join(" and "));
     Err(Failure::new(format!(
-        "without node {node} the other voters would have no majority, because {down} is not up"
+        "without {node} the other voters would have no majority, because {down} is not up"
     ))
     .hint(format!(
-        "start {down}, or remove it first; with --force, node {node} leaves as soon as enough other voters are up"
+        "start {down}, or remove it first; with --force, {node} leaves as soon as enough other voters are up"
     ))
     .code(UNAVAILABLE))
-}
-
-fn show_token(token: Response<JoinToken>, uses: u32) -> Output {
-    let expires = &token.value.expires_at;
-    let nodes = match (token.value.node, uses) {
-        (Some(node), _) => format!("node {node}"),
-        (None, 1) => "1 node".to_owned(),
-        (None, uses) => format!("{uses} nodes"),
-    };
-    say!("valid until {expires}, for {nodes}");
-    if let Some(node) = token.value.node {
-        say!(
-            "with TLS, first create the node's certificate: evermind tls sign --dir DIR --node {node}=HOST"
-        );
-    }
-    Output {
-        json: token.body,
-        text: token.value.token + "\n",
-    }
-}
-
-fn done(text: &str) -> Output {
-    Output {
-        json: json!({ "done": text }).to_string(),
-        text: format!("{text}\n"),
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evermind_client::ClusterInfo;
+use evermind_client::{ClusterInfo, MemberInfo};
 
 /// Formats the cluster version, with upgrade instructions if a member supports a higher version.
 pub(super) fn level(cluster: &ClusterInfo) -> String {
@@ -15,7 +15,7 @@ pub(super) fn level(cluster: &ClusterInfo) -> String {
         .members
         .iter()
         .filter(|member| member.level < highest);
-    let older: Vec<_> = older.map(|member| format!("node {}", member.id)).collect();
+    let older: Vec<_> = older.map(MemberInfo::label).collect();
     if older.is_empty() {
         return format!(
             "cluster version {level}; `evermind cluster upgrade` raises it to {highest}"
@@ -46,8 +46,6 @@ pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use evermind_client::MemberInfo;
-
     use super::*;
 
     fn node(id: u64, timing: &str, levels: [u8; 2]) -> ClusterInfo {

@@ -3,18 +3,18 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{ClusterInfo, Error, MemberInfo, NodeRole, WantedRole};
+use evermind_client::{ClusterInfo, Error, NodeRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::{Value, json};
 
-use super::mixture;
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use super::views::{self, View, query_all};
+use super::{mixture, table};
 use crate::cli::client_error::to_failure;
+use crate::cli::output;
 use crate::cli::status_connection::StatusConnection;
-use crate::cli::{output, table};
 
 pub(super) fn run(connection: &StatusConnection, json: bool) -> Result<ExitCode, Failure> {
     let (client, is_operator) = connection.client_of_all()?;
@@ -31,21 +31,10 @@ pub(super) fn run(connection: &StatusConnection, json: bool) -> Result<ExitCode,
         output::line(&Value::Array(views.iter().map(as_json).collect()).to_string())?;
         return check_quorum(&views);
     }
-    let header = ["NODE", "ROLE", "LEADER", "TERM", "APPLIED", "HTTP"];
-    let nodes = table::render(&header, &views.iter().map(row).collect::<Vec<_>>());
-    let header = [
-        "MEMBER", "VOTES", "VERSION", "LAG", "REGION", "HTTP", "PEER",
-    ];
-    let members = table::render(&header, &members(&views));
-    // Version 0.1.0 does not report which cluster versions the members support.
-    let best = views::known(&views).max_by_key(|info| {
-        (
-            info.members.iter().any(|member| member.level > 0),
-            info.applied_index,
-        )
-    });
-    let level = best.map(mixture::level).unwrap_or_default();
-    output::write(&format!("{nodes}\n{members}\n{level}\n"))?;
+    output::write(&table::render(&views))?;
+    for problem in views.iter().filter_map(views::problem) {
+        say!("warning: {problem}");
+    }
     check_quorum(&views)
 }
 
@@ -65,7 +54,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     let missing: Vec<_> = quorum
         .missing
         .iter()
-        .map(|id| format!("node {id}"))
+        .map(|id| views::label(views, *id))
         .collect();
     let missing = if missing.is_empty() {
         String::new()
@@ -109,66 +98,8 @@ pub(crate) fn hold_off<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Opti
     let left_ms = left_ms.filter(|left_ms| *left_ms > 0)?;
     let left = humantime::format_duration(Duration::from_secs(left_ms.div_ceil(1_000)));
     Some(format!(
-        "the cluster was restored from a backup and grants no new locks for another {left}"
+        "the cluster was restored or replaced, and grants no new locks for another {left}"
     ))
-}
-
-fn row((endpoint, view): &View) -> Vec<String> {
-    let node = match view {
-        Ok(response) => &response.value,
-        Err(error) => {
-            let unknown = ["?", "-", "-", "-", "-"].map(str::to_owned);
-            return [&unknown[..], &[format!("{endpoint} ({error})")]].concat();
-        }
-    };
-    let leader = node.leader.map(|leader| leader.to_string());
-    vec![
-        node.id.to_string(),
-        node.role.to_string(),
-        leader.unwrap_or_else(|| "-".to_owned()),
-        node.term.to_string(),
-        node.applied_index.to_string(),
-        endpoint.to_string(),
-    ]
-}
-
-/// Returns the member rows, from the leader or else the most up-to-date node.
-fn members(views: &[View]) -> Vec<Vec<String>> {
-    let known = views.iter().filter_map(|(_, view)| view.as_ref().ok());
-    // Only the leader reports replication lag.
-    let newest = known.max_by_key(|response| {
-        let info = &response.value;
-        (info.role == NodeRole::Leader, info.term, info.applied_index)
-    });
-    let mut members = newest.map_or_else(Vec::new, |response| response.value.members.clone());
-    members.sort_by_key(|member| member.id);
-    let row = |member: MemberInfo| {
-        let voter = match (member.voter, &member.wanted) {
-            (_, WantedRole::Leaving) => "leaving",
-            (true, WantedRole::Learner) => "demoting",
-            (true, _) => "yes",
-            (false, WantedRole::Voter) => "joining",
-            (false, _) => "no",
-        };
-        let or_dash = |text: String| {
-            if text.is_empty() {
-                "-".to_owned()
-            } else {
-                text
-            }
-        };
-        let lag = member.lag.map(|lag| lag.to_string());
-        vec![
-            member.id.to_string(),
-            voter.to_owned(),
-            or_dash(member.version),
-            or_dash(lag.unwrap_or_default()),
-            or_dash(member.region),
-            member.http,
-            member.peer,
-        ]
-    };
-    members.into_iter().map(row).collect()
 }
 
 fn as_json((endpoint, view): &View) -> Value {

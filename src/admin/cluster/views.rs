@@ -15,6 +15,9 @@ const ATTEMPTS_MAX: usize = 32;
 const SAME_NODE_MAX: usize = 8;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
+/// The response timeout of a status query.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
 /// Fetches the cluster status from every address concurrently, so that timeouts do not add up.
@@ -87,10 +90,40 @@ pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
     })
 }
 
+/// Returns the leader's status, or else the most recent one. Only the leader reports lag.
+pub(super) fn best(views: &[View]) -> Option<&ClusterInfo> {
+    let leader = of_leader(views).map(|response| &response.value);
+    leader.or_else(|| known(views).max_by_key(|info| info.applied_index))
+}
+
+/// Returns the name and the id of a node for a message.
+pub(crate) fn label(views: &[View], id: u64) -> String {
+    best(views).map_or_else(|| format!("node {id}"), |info| info.label_of(id))
+}
+
+/// Describes why an address has returned no status.
+pub(super) fn problem((endpoint, view): &View) -> Option<String> {
+    Some(match view.as_ref().err()? {
+        Error::Unreachable { why, .. } => format!("{endpoint}: {why}"),
+        error => format!("{endpoint}: {error}"),
+    })
+}
+
+/// Describes why [`of_leader`] has found no response.
+pub(super) fn why_no_leader(views: &[View]) -> String {
+    if known(views).any(|info| info.leader.is_some()) {
+        return "the leader did not respond at the given URLs".to_owned();
+    }
+    match views.iter().find_map(problem) {
+        Some(problem) if known(views).next().is_none() => format!("no node responded: {problem}"),
+        _ => "the cluster has no leader".to_owned(),
+    }
+}
+
 pub(crate) fn stalled(views: &[View]) -> Vec<String> {
     let nodes = known(views).filter(|info| info.disk_stalled);
     let ids: BTreeSet<u64> = nodes.map(|info| info.id).collect();
-    let message = |id| format!("the disk of node {id} is stalled");
+    let message = |id| format!("the disk of {} is stalled", label(views, id));
     ids.into_iter().map(message).collect()
 }
 
@@ -101,8 +134,9 @@ pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
     nodes.clone().find_map(|(here, one)| {
         let (there, other) = nodes.clone().find(|(_, other)| are_strangers(one, other))?;
         let failure = Failure::new(format!(
-            "the addresses belong to different clusters: node {} at {here}, and node {} at {there}",
-            one.id, other.id
+            "the addresses belong to different clusters: {} at {here}, and {} at {there}",
+            one.label_of(one.id),
+            other.label_of(other.id)
         ));
         let hint = "both clusters could grant the same lock at once. After a restore or a recovery, stop the \
             nodes of the old cluster; otherwise correct --url or EVERMIND_BASE_URL";

@@ -1,21 +1,79 @@
 //! Polls the cluster status until a membership change or an upgrade is complete.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{Client, ClusterInfo, Error, MemberInfo, Moment, WantedRole};
+use evermind_client::{Client, ClusterInfo, MemberInfo, Moment, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::say;
+use evermind_raft::api::SILENCE_MAX;
 use tokio::time::sleep;
 
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN, follows};
+use super::select;
 use super::views::{self, View, query_all};
 use crate::cli::client_error::to_failure;
 
 const QUERY_EVERY: Duration = Duration::from_millis(250);
+/// A wait that ends sooner than this prints no progress.
+const QUIET: Duration = Duration::from_secs(1);
+const MESSAGES_MAX: usize = 100;
+
+/// Prints each reason for a wait once, on stderr.
+pub(super) struct Progress {
+    began: Moment,
+    said: BTreeSet<String>,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self {
+            began: Moment::now(),
+            said: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn report(&mut self, why: &str) {
+        // A count at the end, such as the lag, does not make a new reason.
+        let reason = why.trim_end_matches(|c: char| c.is_ascii_digit());
+        let is_due = Moment::now().since(self.began) >= QUIET && self.said.len() < MESSAGES_MAX;
+        if is_due && self.said.insert(reason.to_owned()) {
+            say!("evermind: {why}");
+        }
+    }
+}
+
+/// Polls the nodes until `check` succeeds, and prints its errors as progress. `check` also gets the
+/// start of the polling. After `timeout`, the inner result is its last error. Fails if the nodes
+/// belong to different clusters, or reject the credentials.
+pub(super) async fn poll<T>(
+    (client, is_operator): (&Client, bool),
+    timeout: Duration,
+    check: impl Fn(&[View], Moment) -> Result<T, String>,
+) -> Result<Result<T, String>, Failure> {
+    let mut progress = Progress::new();
+    loop {
+        let mut views = query_all(client, is_operator).await;
+        if let Some(failure) = views::mixed(&views) {
+            return Err(failure);
+        }
+        let is_rejected = |(_, view): &View| view.as_ref().is_err_and(|e| !e.is_temporary());
+        if views.iter().all(is_rejected)
+            && let Some((_, Err(error))) = views.pop()
+        {
+            return Err(to_failure(error));
+        }
+        match check(&views, progress.began) {
+            Err(why) if Moment::now().since(progress.began) < timeout => progress.report(&why),
+            outcome => return Ok(outcome),
+        }
+        sleep(QUERY_EVERY).await;
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Goal<'a> {
-    /// Every member is up and has its target role (voter or learner).
+    /// Every member is up and has its target role (voter or learner), and no name is pending.
     AllUp,
     /// `node` has reached `role`, and the member `replaces`, if any, has left the cluster.
     Changed {
@@ -23,59 +81,39 @@ pub(super) enum Goal<'a> {
         role: &'a WantedRole,
         replaces: Option<u64>,
     },
+    /// A member of each name has its target role.
+    Added(&'a [String]),
+    /// These names are not admitted, and their members have left.
+    Removed(&'a [String]),
     /// The cluster version is the highest that all members support.
     Upgraded,
 }
 
 /// Polls until the cluster reaches `goal`, printing progress on stderr, and returns the cluster
-/// status. Fails after `timeout`, or if the nodes belong to different clusters.
+/// status. Fails after `timeout`, or as [`poll`] does. `client` has the admin token.
 pub(super) async fn wait(
     client: &Client,
     timeout: Duration,
     goal: Goal<'_>,
 ) -> Result<ClusterInfo, Failure> {
-    let began = Moment::now();
-    let mut said = String::new();
-    loop {
-        let mut views = query_all(client, true).await;
-        if let Some(failure) = views::mixed(&views) {
-            return Err(failure);
-        }
-        let why = match goal.check(&views, began) {
-            Ok(info) => return Ok(info.clone()),
-            Err(why) => why,
+    let check = |views: &[View], began| goal.check(views, began).cloned();
+    poll((client, true), timeout, check).await?.map_err(|why| {
+        let hint = if why == UNKNOWN {
+            LIST_ALL
+        } else {
+            "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it"
         };
-        if Moment::now().since(began) >= timeout {
-            let is_refused = |(_, view): &View| matches!(view, Err(Error::Refused(_)));
-            if views.iter().all(is_refused)
-                && let Some((_, Err(error))) = views.pop()
-            {
-                return Err(to_failure(error));
-            }
-            let hint = if why == UNKNOWN {
-                LIST_ALL
-            } else {
-                "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it"
-            };
-            let failure = Failure::new(format!("timed out after {timeout:?}: {why}"));
-            return Err(failure.hint(hint).code(UNAVAILABLE));
-        }
-        let first = why.split(':').next().unwrap_or_default().to_owned();
-        if first != said {
-            say!("evermind: {why}");
-            said = first;
-        }
-        sleep(QUERY_EVERY).await;
-    }
+        let timeout = humantime::format_duration(timeout);
+        let failure = Failure::new(format!("timed out after {timeout}: {why}"));
+        failure.hint(hint).code(UNAVAILABLE)
+    })
 }
 
 impl Goal<'_> {
     /// Returns the cluster status if it shows that this goal is reached, or else a description of
     /// the pending step.
     fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
-        let leader = views::of_leader(views).map(|response| &response.value);
-        let newest = || views::known(views).max_by_key(|info| info.applied_index);
-        let info = leader.or_else(newest).ok_or("no node responded")?;
+        let info = views::best(views).ok_or_else(|| views::why_no_leader(views))?;
         if let Some(why) = self.pending(info) {
             return Err(why);
         }
@@ -85,14 +123,17 @@ impl Goal<'_> {
         if info.joint {
             return Err("a membership change is in progress".to_owned());
         }
+        if matches!(self, Self::Added(_) | Self::Removed(_)) {
+            return Ok(info);
+        }
         let quorum = Quorum::of(views);
         if let Some(id) = quorum.as_ref().and_then(|quorum| quorum.missing.first()) {
-            return Err(format!("node {id} is a voter and is not up"));
+            return Err(format!("{} is a voter and is not up", info.label_of(*id)));
         }
         if matches!(self, Self::AllUp) {
             quorum.ok_or(UNKNOWN)?;
             if let Some(member) = info.members.iter().find(|m| !is_up(m.id, views, began)) {
-                return Err(format!("node {} has not responded yet", member.id));
+                return Err(format!("{} has not responded yet", member.label()));
             }
         }
         Ok(info)
@@ -100,21 +141,39 @@ impl Goal<'_> {
 
     fn pending(self, info: &ClusterInfo) -> Option<String> {
         let member = |id| info.members.iter().find(|member| member.id == id);
+        let newest = |name: &String| info.members.iter().rfind(|member| member.name == *name);
+        let absent = |name: &String| {
+            format!("{name} has not joined yet: start it with `evermind serve --config node.toml`")
+        };
         // A response may predate the change, so check that it reports the new target role.
         let lacks = |id, role: &WantedRole| match member(id) {
             None if role == &WantedRole::Leaving => None,
             Some(member) if member.wanted == *role => {
                 (!is_settled(member)).then(|| unsettled(member))
             }
-            _ => Some(format!("node {id} is changing its role")),
+            _ => Some(format!("{} is changing its role", info.label_of(id))),
         };
         match self {
-            Self::AllUp => info.members.iter().find(|m| !is_settled(m)).map(unsettled),
+            Self::AllUp => {
+                let changing = info.members.iter().find(|m| !is_settled(m)).map(unsettled);
+                changing.or_else(|| Some(absent(&info.pending_names.first()?.name)))
+            }
             Self::Changed {
                 node,
                 role,
                 replaces,
             } => lacks(node, role).or_else(|| lacks(replaces?, &WantedRole::Leaving)),
+            Self::Added(names) => names.iter().find_map(|name| match newest(name) {
+                Some(member) => (!is_settled(member)).then(|| unsettled(member)),
+                None => Some(absent(name)),
+            }),
+            Self::Removed(names) => {
+                let present = select::names(info);
+                let name = names.iter().find(|name| present.contains(name.as_str()))?;
+                let leaving =
+                    newest(name).and_then(|member| lacks(member.id, &WantedRole::Leaving));
+                Some(leaving.unwrap_or_else(|| format!("{name} is still admitted")))
+            }
             Self::Upgraded => {
                 let supported = info.members.iter().map(|member| member.level).min()?;
                 (info.level < supported)
@@ -134,7 +193,7 @@ fn is_up(id: u64, views: &[View], began: Moment) -> bool {
         })
 }
 
-fn is_settled(member: &MemberInfo) -> bool {
+pub(super) fn is_settled(member: &MemberInfo) -> bool {
     match &member.wanted {
         WantedRole::Voter => member.voter,
         WantedRole::Learner => !member.voter,
@@ -143,19 +202,20 @@ fn is_settled(member: &MemberInfo) -> bool {
 }
 
 fn unsettled(member: &MemberInfo) -> String {
-    let id = member.id;
+    let node = member.label();
     match (&member.wanted, member.voter, member.lag) {
         (WantedRole::Leaving, true, _) => {
-            format!("node {id} remains a voter until the other voters have a majority without it")
+            format!("{node} remains a voter until the other voters have a majority without it")
         }
-        (WantedRole::Leaving, false, _) => format!("node {id} is leaving"),
-        (WantedRole::Voter, _, Some(0)) => format!(
-            "node {id} has caught up and becomes a voter after 10 s (30 s if it replaces a failed node)"
+        (WantedRole::Leaving, false, _) => format!("{node} is leaving"),
+        // Under load the lag is rarely 0.
+        (WantedRole::Voter, _, Some(_)) if follows(member, SILENCE_MAX) => format!(
+            "{node} has joined, and votes once it has kept up for 10 s (30 s if it replaces a failed node)"
         ),
         (WantedRole::Voter, _, Some(lag)) => {
-            format!("node {id} is catching up: {lag} log entries behind")
+            format!("{node} is catching up, or is down: its lag in log entries is {lag}")
         }
-        _ => format!("node {id} is changing its role"),
+        _ => format!("{node} is changing its role"),
     }
 }
 
@@ -212,6 +272,26 @@ mod tests {
             pending([50, 60_000]).unwrap(),
             "node 3 has not responded yet"
         );
+    }
+
+    #[test]
+    fn a_name_is_added_once_its_member_has_its_role() {
+        let began = Moment::now();
+        let mut views = leader(began, [50, 60_000]);
+        let info = &mut views[0].1.as_mut().unwrap().value;
+        info.members[1].name = "b".to_owned();
+        info.pending_names.push(evermind_client::PendingName {
+            name: "d".to_owned(),
+            wanted: WantedRole::Voter,
+        });
+        let is_done = |goal: Goal<'_>| goal.check(&views, began).is_ok();
+        for (name, is_added, is_removed) in
+            [("b", true, false), ("d", false, false), ("e", false, true)]
+        {
+            let names = [name.to_owned()];
+            assert_eq!(is_done(Goal::Added(&names)), is_added, "{name}");
+            assert_eq!(is_done(Goal::Removed(&names)), is_removed, "{name}");
+        }
     }
 
     #[test]

@@ -200,7 +200,7 @@ fn the_cluster_command_shows_a_node_that_is_down() {
     assert!(shown.status.success(), "{shown:?}");
     let down = cluster.node(3).http.to_string();
     let row = shown.stdout.lines().find(|line| line.contains(&down));
-    assert!(row.is_some_and(|row| row.starts_with('?')), "{shown:?}");
+    assert!(row.is_some_and(|row| row.contains(" down ")), "{shown:?}");
 
     let mut stranger = cluster.command(&["cluster"]);
     stranger.env("EVERMIND_API_KEY", "evk_wrong");

@@ -17,7 +17,7 @@ const SOON: Duration = Duration::from_secs(20);
 const UNAVAILABLE: i32 = 69;
 
 /// Starts a load balancer that forwards each connection to the next node that accepts it.
-fn balancer(nodes: Vec<SocketAddr>) -> SocketAddr {
+pub(crate) fn balancer(nodes: Vec<SocketAddr>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {

@@ -1,0 +1,221 @@
+//! `evermind cluster bootstrap`.
+//!
+//! The command may be killed at any point, or run twice at once. Each step is repeatable:
+//!
+//! 1. Find the running cluster, or create it if all nodes are empty.
+//! 2. Record its id.
+//! 3. Add the first API key. So no client holds a lock in a new cluster that is not recorded.
+
+mod creation;
+mod first_key;
+mod record;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use evermind_client::{Client, ClusterIdentity, ClusterInfo, Endpoint, MemberInfo};
+use evermind_lock::limits::LEASE_MS_MAX;
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+use evermind_server::PeerAddress;
+use serde_json::json;
+
+use self::creation::{Creation, Origin, Plan};
+use self::first_key::FirstKey;
+use self::record::Record;
+use crate::cli::admin_connection::AdminConnection;
+use crate::cli::duration::{as_ms, show};
+use crate::cli::output;
+
+/// Create a new cluster from empty nodes
+///
+/// Waits for the nodes, creates the cluster, records its id in the context, and adds a first API
+/// key: EVERMIND_API_KEY or EVERMIND_API_KEY_FILE, else the context's key, else a new key that is
+/// saved in the context. If any node belongs to a cluster already, no cluster is created, so the
+/// command can be repeated at any time.
+///
+/// If a cluster id is recorded and all nodes are empty, that cluster has lost its disks. Clients
+/// may still hold its locks, so the command then requires --from or --new-cluster.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+#[allow(clippy::doc_markdown, reason = "the help is plain text")]
+pub(super) struct Args {
+    /// Peer addresses of the initial members [default: the hosts given to `evermind init`]
+    #[arg(value_name = "HOST[:PEERPORT]")]
+    members: Vec<PeerAddress>,
+    /// Replace a cluster that has lost all its data with an empty cluster. With LOST_ID, only if
+    /// that is the recorded cluster, so that the flag has no effect on a later loss
+    #[arg(long, value_name = "LOST_ID", require_equals = true)]
+    #[allow(clippy::option_option, reason = "a flag with an optional value")]
+    new_cluster: Option<Option<ClusterIdentity>>,
+    /// Restore a backup of up to 1 GiB: a file, an s3:// URL, or - for stdin
+    #[arg(long, value_name = "BACKUP")]
+    from: Option<PathBuf>,
+    /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
+    /// `evermind restore`; with --new-cluster, 24h; otherwise none]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    hold_off: Option<Duration>,
+    /// Record the cluster id in this Kubernetes ConfigMap instead of the context
+    #[arg(long, value_name = "NAME")]
+    configmap: Option<String>,
+    /// Maximum time to wait for the nodes; exits with code 69 on timeout
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = humantime::parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: AdminConnection,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let client = args.connection.client_of_any_cluster()?;
+    require_tls(&client)?;
+    let context = args.connection.nodes.context()?;
+    let first_key = FirstKey::new(&args.connection.nodes)?;
+    let record = Record::new(args.configmap.as_deref(), context)?;
+    let runtime = single_threaded()?;
+    let recorded = runtime.block_on(record.get())?;
+    let plan = Plan {
+        members: args.members(context.map_or(&[][..], |(_, context)| &context.nodes))?,
+        hold_off_ms: args.hold_off_ms()?,
+        backup: args.from.as_deref(),
+        is_successor: args.is_successor(),
+        permission: args.permission(recorded),
+    };
+    let (cluster, origin) = Creation::new(&client, plan).run(&runtime, args.timeout)?;
+    let identity = identity(&client, &cluster)?;
+    runtime.block_on(record.advance(recorded, identity))?;
+    runtime.block_on(first_key.add(&client, args.from.is_some()))?;
+    args.report(&cluster, identity, origin)
+}
+
+impl Args {
+    /// Returns the initial members: the arguments, or else the `saved` nodes of the context.
+    fn members(&self, saved: &[String]) -> Result<Vec<PeerAddress>, Failure> {
+        if !self.members.is_empty() {
+            return Ok(self.members.clone());
+        }
+        let parse = |node: &String| {
+            node.parse().map_err(|error| {
+                Failure::usage(format!("the context has an invalid node {node:?}: {error}"))
+                    .hint("list the members: evermind cluster bootstrap HOST...")
+            })
+        };
+        saved.iter().map(parse).collect()
+    }
+
+    fn hold_off_ms(&self) -> Result<Option<u64>, Failure> {
+        let default = (self.new_cluster.is_some() && self.from.is_none()).then_some(LEASE_MS_MAX);
+        match self.hold_off.map(as_ms).or(default) {
+            Some(hold_off_ms) if hold_off_ms > LEASE_MS_MAX => {
+                Err(Failure::usage("--hold-off can be at most 24h")
+                    .hint("no lease lasts longer than 24h, so a longer hold-off has no benefit"))
+            }
+            hold_off_ms => Ok(hold_off_ms),
+        }
+    }
+
+    fn is_successor(&self) -> bool {
+        self.new_cluster.is_some() || self.from.is_some()
+    }
+
+    /// Decides whether a cluster may be created, given the `recorded` cluster.
+    fn permission(&self, recorded: Option<ClusterIdentity>) -> Result<(), Failure> {
+        match (recorded.map(|old| old.id), self.new_cluster.flatten()) {
+            (Some(old), Some(lost)) if old != lost.id => Err(Failure::usage(format!(
+                "--new-cluster names the cluster {:08x}, but the recorded cluster is {old:08x}",
+                lost.id
+            ))
+            .hint(format!(
+                "if the cluster {old:08x} has lost all its data too, use --new-cluster={old:08x}"
+            ))),
+            (None, Some(lost)) => Err(Failure::usage(format!(
+                "--new-cluster names the cluster {:08x}, but no cluster is recorded",
+                lost.id
+            ))
+            .hint("check the context or --configmap, or use --new-cluster without an id")),
+            (Some(old), None) if !self.is_successor() => Err(Failure::usage(format!(
+                "the nodes are empty, but the cluster {old:08x} ran here before, and clients may still hold its locks"
+            ))
+            .hint(format!(
+                "if a node still has its data, start it or mount its disk. Otherwise restore a backup with \
+                 --from BACKUP, or start without data, after a hold-off, with --new-cluster={old:08x}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn report(
+        &self,
+        cluster: &ClusterInfo,
+        identity: ClusterIdentity,
+        origin: Origin,
+    ) -> Result<ExitCode, Failure> {
+        match (origin, &self.from) {
+            (Origin::Existing, Some(_)) => {
+                say!("warning: the backup was not restored now, because a cluster is running");
+            }
+            (_, Some(_)) => say!(
+                "warning: API keys deleted and licences revoked after the backup are valid again"
+            ),
+            (_, None) => {}
+        }
+        if cluster.hold_off_ms > 0 {
+            let left = show(cluster.hold_off_ms);
+            say!("warning: the cluster grants no new locks for another {left}");
+            say!(
+                "hint: once no client holds a lock of the lost cluster, run `evermind cluster end-hold-off`"
+            );
+        }
+        let id = &cluster.cluster_id;
+        let members = cluster.members.iter().map(MemberInfo::label);
+        let pending = cluster.pending_names.iter();
+        let pending = pending.map(|pending| format!("{} (not joined yet)", pending.name));
+        let members = members.chain(pending).collect::<Vec<_>>().join(", ");
+        output::line(&match origin {
+            _ if self.json => json!({
+                "clusterId": id,
+                "firstFencingToken": identity.first_token,
+                "created": origin == Origin::Created,
+                "holdOff": cluster.hold_off_ms,
+            })
+            .to_string(),
+            Origin::Created => format!("created the cluster {id}: {members}"),
+            Origin::Unknown => format!("the cluster {id} is running: {members}"),
+            Origin::Existing => format!("the cluster {id} is already running: {members}"),
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Fails if the admin token and the first API key would cross a network in plain text.
+fn require_tls(client: &Client) -> Result<(), Failure> {
+    let is_safe = |endpoint: &&Endpoint| {
+        let host = endpoint.host();
+        let is_loopback = host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        endpoint.is_https() || is_loopback || host == "localhost"
+    };
+    match client.endpoints().iter().find(|url| !is_safe(url)) {
+        None => Ok(()),
+        Some(url) => Err(Failure::usage(format!(
+            "bootstrap requires TLS, but {url} does not use it"
+        ))
+        .hint("use https://, or a loopback address on the machine of a node")),
+    }
+}
+
+/// Returns the id and the first fencing token of `cluster`, which has responded to `client`.
+fn identity(client: &Client, cluster: &ClusterInfo) -> Result<ClusterIdentity, Failure> {
+    let reported: ClusterIdentity = cluster.cluster_id.parse().map_err(|_| {
+        Failure::new("the nodes belong to a cluster that reports no id")
+            .hint("the cluster is running, and needs no bootstrap; upgrade its nodes")
+    })?;
+    let seen = client.cluster_identity();
+    Ok(seen
+        .filter(|seen| seen.id == reported.id)
+        .unwrap_or(reported))
+}

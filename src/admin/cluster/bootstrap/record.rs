@@ -1,0 +1,79 @@
+//! The record of a cluster's id, which outlives the disks of its nodes.
+
+use evermind_client::ClusterIdentity;
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::say;
+
+use crate::admin::cluster::config_map::ConfigMap;
+use crate::cli::contexts::{Context, Contexts};
+
+pub(super) enum Record<'a> {
+    ConfigMap(Box<ConfigMap>),
+    Context(&'a str, &'a Context),
+    Nowhere,
+}
+
+impl<'a> Record<'a> {
+    pub(super) fn new(
+        config_map: Option<&str>,
+        context: Option<(&'a str, &'a Context)>,
+    ) -> Result<Self, Failure> {
+        Ok(match (config_map, context) {
+            (Some(name), _) => Self::ConfigMap(Box::new(ConfigMap::in_cluster(name)?)),
+            (None, Some((name, context))) => Self::Context(name, context),
+            (None, None) => Self::Nowhere,
+        })
+    }
+
+    /// Returns the recorded cluster. A record that cannot be read is an error, never `None`.
+    pub(super) async fn get(&self) -> Result<Option<ClusterIdentity>, Failure> {
+        let text = match self {
+            Self::ConfigMap(config_map) => config_map.get().await?,
+            Self::Context(_, context) => context.cluster.clone(),
+            Self::Nowhere => None,
+        };
+        let parse = |text: String| {
+            text.trim().parse().map_err(|why| {
+                Failure::new(format!("the recorded cluster {text:?} is invalid: {why}")).hint(
+                    "correct the record; `evermind cluster` shows the id of a running cluster",
+                )
+            })
+        };
+        text.map(parse).transpose()
+    }
+
+    /// Replaces the `recorded` cluster with the `running` cluster. Fails if that is an older one.
+    pub(super) async fn advance(
+        &self,
+        recorded: Option<ClusterIdentity>,
+        running: ClusterIdentity,
+    ) -> Result<(), Failure> {
+        match recorded {
+            Some(old) if running.first_token > old.first_token => {}
+            Some(old) if running.id == old.id => return Ok(()),
+            Some(old) => {
+                return Err(Failure::new(format!(
+                    "the nodes belong to the cluster {:08x}, which is not newer than the recorded cluster {:08x}",
+                    running.id, old.id
+                ))
+                .hint("check the addresses and the nodes' clocks; if these are nodes from before a restore, stop them")
+                .code(UNAVAILABLE));
+            }
+            None => {}
+        }
+        let text = running.to_string();
+        match self {
+            Self::ConfigMap(config_map) => config_map.set(&text).await,
+            Self::Context(name, _) => Contexts::update(|all| {
+                all.get_mut(name)?.cluster = Some(text);
+                Ok(())
+            }),
+            Self::Nowhere => {
+                say!(
+                    "warning: without a context the cluster id is not recorded: if all disks are lost, add --new-cluster or --from yourself"
+                );
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Keeps the URLs of a context in step with the names of its cluster.
+
+use evermind_client::Endpoint;
+use evermind_lock::names::NodeName;
+use evermind_process::exit::Failure;
+use evermind_server::PeerAddress;
+
+use crate::cli::contexts::Contexts;
+
+/// Adds a URL for each `added` name to the context `name`, with the scheme and port of its first
+/// URL. Drops the URLs and the initial members whose hosts are `removed`.
+pub(super) fn update(
+    name: Option<&str>,
+    added: &[String],
+    removed: &[String],
+) -> Result<(), Failure> {
+    let Some(name) = name else { return Ok(()) };
+    let is_among = |names: &[String], host: &str| {
+        let host = host.parse::<NodeName>();
+        host.is_ok_and(|host| names.iter().any(|name| name == host.as_str()))
+    };
+    let has_host = |url: &String, names: &[String]| {
+        (url.parse()).is_ok_and(|url: Endpoint| is_among(names, url.host()))
+    };
+    Contexts::update(|all| {
+        let context = all.get_mut(name)?;
+        let first = context.urls.first().map(|url| url.parse::<Endpoint>());
+        let Some(Ok(first)) = first else {
+            return Ok(());
+        };
+        for name in added {
+            let mut urls = context.urls.iter();
+            if !urls.any(|url| has_host(url, std::slice::from_ref(name))) {
+                context.urls.push(with_host(&first, name));
+            }
+        }
+        if !context.urls.iter().all(|url| has_host(url, removed)) {
+            context.urls.retain(|url| !has_host(url, removed));
+        }
+        let is_removed = |node: PeerAddress| is_among(removed, node.host.as_str());
+        context
+            .nodes
+            .retain(|node| !node.parse().is_ok_and(is_removed));
+        Ok(())
+    })
+}
+
+fn with_host(url: &Endpoint, host: &str) -> String {
+    let scheme = if url.is_https() { "https" } else { "http" };
+    let address = url.host_and_port();
+    let port = address.rsplit(':').next().unwrap_or_default();
+    if host.contains(':') {
+        format!("{scheme}://[{host}]:{port}")
+    } else {
+        format!("{scheme}://{host}:{port}")
+    }
+}

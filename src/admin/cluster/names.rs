@@ -1,0 +1,85 @@
+//! `cluster add`, `cluster set` and `cluster remove`: changes of the admitted names.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use evermind_client::{Client, Error, MemberInfo, NameRequest, WantedRole};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_raft::api::SILENCE_MAX;
+
+use super::majority::{Liveness, Nodes};
+use super::select;
+use super::views::View;
+use super::wait::poll;
+
+/// Admits each name, or removes it if `role` is `Leaving`.
+pub(super) async fn change(
+    client: &Client,
+    names: &[String],
+    role: WantedRole,
+    force: bool,
+) -> Result<(), Error> {
+    let request = NameRequest {
+        role,
+        force,
+        soft_fail: false,
+    };
+    for name in names {
+        client.change_name(name, &request).await?;
+    }
+    Ok(())
+}
+
+/// The difference between the names of the cluster and those of `cluster set`.
+pub(super) struct Difference {
+    pub(super) added: Vec<String>,
+    /// Includes members that are leaving already, so that a repeated command waits for them.
+    pub(super) removed: Vec<String>,
+}
+
+/// Compares `names` with the leader's status, for which it waits up to `timeout`. Fails if the
+/// remaining voters would have no majority. The new names do not count, as they do not vote yet.
+pub(super) async fn compare(
+    observer: &Client,
+    names: &[String],
+    timeout: Duration,
+) -> Result<Difference, Failure> {
+    let of_leader = |views: &[View], began| Liveness::of(views, began).map(|l| l.cluster.clone());
+    let cluster = poll((observer, true), timeout, of_leader).await?;
+    let cluster = cluster.map_err(|why| {
+        let hint = "nothing was changed; `evermind cluster` shows the state of the nodes";
+        Failure::new(why).hint(hint).code(UNAVAILABLE)
+    })?;
+    let members = || (cluster.members.iter()).filter(|m| m.wanted != WantedRole::Leaving);
+    if let Some(unnamed) = members().find(|member| member.name.is_empty()) {
+        return Err(Failure::new(format!("{} has no name", unnamed.label())).hint(
+            "upgrade it and run `evermind cluster upgrade`, or remove it by its id; nothing was changed",
+        ));
+    }
+    if members().any(|member| member.voter && !names.contains(&member.name)) {
+        let stays = |m: &MemberInfo| m.wanted == WantedRole::Voter && names.contains(&m.name);
+        if !members().any(|member| member.voter && stays(member)) {
+            return Err(Failure::new("none of these names belongs to a voter").hint(
+                "check the names; to move a cluster, first `evermind cluster add` the new nodes",
+            ));
+        }
+        let check = |views: &[View], began| {
+            let liveness = Liveness::of(views, began)?;
+            liveness.check(&liveness.voters(stays), &Nodes::new())
+        };
+        let checked = poll((observer, true), SILENCE_MAX, check).await?;
+        checked.map_err(|why| {
+            Failure::new(format!("the change would lose the majority: {why}"))
+                .hint("start the nodes that stay; nothing was changed")
+                .code(UNAVAILABLE)
+        })?;
+    }
+    let pending = cluster.pending_names.iter().map(|pending| &pending.name);
+    let admitted: BTreeSet<_> = members().map(|m| &m.name).chain(pending).collect();
+    let added = names.iter().filter(|name| !admitted.contains(name));
+    let all = select::names(&cluster).into_iter().map(str::to_owned);
+    Ok(Difference {
+        added: added.cloned().collect(),
+        removed: all.filter(|name| !names.contains(name)).collect(),
+    })
+}
