@@ -17,7 +17,7 @@ use crate::cli::output;
 /// clients. If a majority of the nodes can be restarted, do that instead: it loses no data.
 ///
 /// Stop all surviving nodes first, and recover the node with the most recent log (see --compare).
-/// The other nodes then join with empty data directories.
+/// Then start every node as always: the others, with empty data directories, rejoin by themselves.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {

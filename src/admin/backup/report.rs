@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use data_encoding::HEXLOWER;
 use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::NodeId;
+use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::AuditText;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
@@ -26,6 +27,8 @@ pub(super) struct Report {
     made_ms: u64,
     log_index: u64,
     locks: usize,
+    /// True if the state records the names of its members.
+    has_names: bool,
     token_floor: u64,
     hold_off_ms: u64,
     data_dir: PathBuf,
@@ -42,6 +45,7 @@ impl Report {
             made_ms,
             log_index: old.last.index,
             locks: old.table.held_locks(),
+            has_names: old.table.level() > LEVEL_MIN,
             token_floor: new.restoration.token_floor,
             hold_off_ms: new.restoration.hold_off_ms,
             data_dir: data_dir.to_owned(),
@@ -119,11 +123,17 @@ impl Report {
                 );
             }
             say!(
-                "next: start the node with --node-id {node} --initial-cluster {node}=HOST:7610 --data-dir \
-                 {dir}, then create a join token for the other nodes with `evermind cluster token`"
+                "next: run `evermind serve --config node.toml` on every machine, as before, with {dir} as the data directory of this one"
             );
+            if self.has_names {
+                say!("the other nodes need empty data directories, and rejoin by themselves");
+            } else {
+                say!(
+                    "the other nodes need empty data directories; admit them with `evermind cluster upgrade` and `evermind cluster add NAME...`"
+                );
+            }
             say!(
-                "with TLS, first create the node's certificate: evermind tls sign --dir DIR --node {node}=HOST"
+                "a node without seeds needs --node-id {node} --initial-cluster {node}=HOST:7610 instead, and the others a join token"
             );
         }
         Ok(ExitCode::SUCCESS)

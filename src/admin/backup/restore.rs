@@ -17,15 +17,15 @@ use super::{aside, damaged, open};
 
 /// Create a new cluster from a backup
 ///
-/// Writes the data directory of a new single-node cluster. Start that node, then join the other
-/// nodes with empty data directories. Run this command only once: each restore creates a separate
-/// cluster.
+/// Writes the data directory of a new single-node cluster. Then start every node as always: the
+/// others, with empty data directories, rejoin by themselves. Run this command only once: each
+/// restore creates a separate cluster.
 ///
 /// Stop all nodes of the old cluster first. Old and new nodes reject each other's connections.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
-    /// Backup file, or - for stdin
+    /// Backup file, `s3://BUCKET/KEY`, or - for stdin
     #[arg(long, value_name = "FILE", required_unless_present = "in_place")]
     from: Option<PathBuf>,
     /// Empty data directory to write; created if missing
