@@ -6,15 +6,21 @@ import { Live, Table, Trouble, duration, html } from './parts.js';
 /** A member that has been silent for longer than this, in ms, counts as down. */
 const SILENCE_MAX = 3000;
 
+/** Returns the name of the node `id`, or `node-ID` if it has none. */
+const nameOf = (members, id) => members.find((member) => member.id === id)?.name || `node-${id}`;
+
+/** Returns the start of a sentence about the node `id`. */
+const label = (members, id) => `Node ${id} (${nameOf(members, id)})`;
+
 /** Describes the leader and, on the leader, the number of voters that may still fail. */
 function tolerance({ members, id, leader }) {
   const voters = members.filter((member) => member.voter);
   const majority = Math.floor(voters.length / 2) + 1;
-  if (!leader) return `Node ${id} reports no leader: locks cannot be granted.`;
-  if (leader !== id) return `Node ${leader} is the leader. Its console shows which nodes respond.`;
+  if (!leader) return `${label(members, id)} reports no leader: locks cannot be granted.`;
+  if (leader !== id) return `${label(members, leader)} is the leader. Its console shows which nodes respond.`;
   const there = voters.filter(({ id: other, silenceMs }) => other === id || (silenceMs ?? Infinity) < SILENCE_MAX);
   const spare = there.length - majority;
-  const nodes = `Node ${id} is the leader. ${there.length} of ${voters.length} voters are responding`;
+  const nodes = `${label(members, id)} is the leader. ${there.length} of ${voters.length} voters are responding`;
   if (spare < 0) return `${nodes}: locks cannot be granted.`;
   return spare > 0 ? `${nodes}: ${spare} more may fail.` : `${nodes}: one more failure causes an outage.`;
 }
@@ -37,8 +43,9 @@ export class Cluster extends Live {
     const canLead = this.props.visitor.operator && voter && !isLeader;
     return html`
       <tr key=${id}>
-        <th scope="row">${id}</th>
-        <td>${role}</td>
+        <th scope="row">${nameOf(cluster.members, id)}</th>
+        <td class="number">${id}</td>
+        <td>${silenceMs >= SILENCE_MAX && !isLeader ? `${role}, down` : role}</td>
         <td><a href=${`${http}/console/`}>${http}</a></td>
         <td>${version || '–'}</td>
         <td>${region || '–'}</td>
@@ -56,12 +63,13 @@ export class Cluster extends Live {
       <p class="status">${tolerance(cluster)}</p>
       <${Trouble} error=${failed ?? error} />
       <${Table}
-        caption=${`Members, as reported by node ${cluster.id}`}
-        head=${['Node', 'Role', 'Address', 'Version', 'Region', 'Lag (entries)', 'Last contact', 'Actions']}
+        caption=${`Members, as reported by ${nameOf(cluster.members, cluster.id)}`}
+        head=${['Node', 'Id', 'Role', 'Address', 'Version', 'Region', 'Lag (entries)', 'Last contact', 'Actions']}
         rows=${cluster.members.map(this.row)}
         empty="This node has no member list yet."
       />
       <dl>
+        <dt>Admitted, not joined</dt><dd>${cluster.pendingNames.map(({ name }) => name).join(', ') || '–'}</dd>
         <dt>Term</dt><dd>${cluster.term}</dd>
         <dt>Applied log entries</dt><dd>${cluster.appliedIndex.toLocaleString()}</dd>
         <dt>Cluster version</dt><dd>${cluster.level}</dd>

@@ -189,9 +189,10 @@ describe('the console', () => {
       if (!own || !other) throw new Error('three nodes have two followers');
       const page = await open(own, doomed.announcement.adminToken);
       await page.getByRole('link', { name: 'Cluster' }).click();
-      await page.getByText(`Node ${leader.id} is the leader`).waitFor();
+      await page.getByText(new RegExp(`Node ${leader.id} \\(.+\\) is the leader`)).waitFor();
       process.kill(leader.pid, 'SIGKILL');
-      await page.getByText(new RegExp(`Node [${own.id}${other.id}] is the leader`)).waitFor();
+      const elected = new RegExp(`Node [${own.id}${other.id}] \\(.+\\) is the leader`);
+      await page.getByText(elected).waitFor();
       await picture(page, 'cluster');
       process.kill(own.pid, 'SIGKILL');
       await page.getByText('This node is not responding').waitFor();
