@@ -1,6 +1,8 @@
 //! Restoring from a backup after all disks are lost. No fencing token is granted twice, and nothing
 //! new is granted while clients may still hold locks that are missing from the backup.
 
+mod two_clusters;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::harness::client::Client;
 use crate::harness::cluster::{NODES, Serve, serve_arguments};
-use crate::harness::command::{Ended, run};
+use crate::harness::command::{Ended, Running, run};
 use crate::harness::history::History;
 use crate::harness::http::Request;
 use crate::harness::load::under_load;
@@ -282,6 +284,41 @@ fn a_lock_is_neither_adopted_nor_released_in_the_hold_off() {
 }
 
 #[test]
+fn a_wait_outlasts_a_hold_off_that_an_operator_ends() {
+    let cluster = TestCluster::start();
+    cluster.client(1).take("kept", "keeper", 600_000);
+    // Cluster version 2 has begun once it has an audit event.
+    cluster.licence("team", &json!({}));
+    let data_dir = cluster.dir().join("restored");
+    restore(&save(&cluster), &data_dir, "--hold-off 2h");
+    cluster.kill_all();
+    let new = node(&cluster, 4, &data_dir, 0);
+    let client = start(&cluster, &new);
+    let url = format!("http://{}", new.http);
+    let mut lock = command("lock run k --wait 2m -- true");
+    lock.env("EVERMIND_BASE_URL", &url);
+    lock.env("EVERMIND_API_KEY", &cluster.api_key);
+    let index = || client.get("/v1/cluster").json()["appliedIndex"].as_u64();
+    let (before, mut waiting) = (index(), Running::start(lock));
+    until("the acquire is refused", ENDS_WITHIN, || {
+        (index() > before).then_some(())
+    });
+    assert_eq!(waiting.exit(Duration::from_secs(1)), None);
+
+    let as_tenant = Request::new("DELETE", "/admin/cluster/hold-off").bearer(&cluster.api_key);
+    assert_eq!(client.send(&as_tenant).status, 401);
+    succeeds(admin(&cluster, "cluster end-hold-off", &url));
+    let ended = waiting.end(ENDS_WITHIN);
+    assert!(ended.status.success(), "{ended:?}");
+    let event = last_event(&cluster, &client);
+    assert!(
+        event["action"] == "end-hold-off" && event["outcome"] == "done",
+        "{event}"
+    );
+    assert_eq!(try_once(&client, "kept", "other").status, 423);
+}
+
+#[test]
 fn two_restores_of_one_backup_share_no_fencing_token() {
     let cluster = TestCluster::start();
     let file = save(&cluster);
@@ -514,4 +551,9 @@ fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let mut verify = command("backup verify");
     verify.arg(&new[0]);
     succeeds(verify);
+    let mut list = command("backup list --json");
+    list.arg(dir.path());
+    let listed = succeeds(list).json();
+    assert_eq!(listed.as_array().unwrap().len(), 3, "{listed}");
+    assert_eq!(listed[2]["file"], new[0].to_str().unwrap(), "{listed}");
 }
