@@ -166,8 +166,8 @@ fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
         check(None).status.success().then_some(())
     });
     check(Some(&other)).failed(69, "certificate");
-    let image = include_str!("../../../deploy/Dockerfile");
-    assert!(image.contains("evermind healthcheck\"]"), "it has no --url");
+    let compose = include_str!("../../../docker-compose.yml");
+    assert!(compose.contains("\"healthcheck\"]"), "it has no --url");
 }
 
 /// Waits until every node has read its files again.
