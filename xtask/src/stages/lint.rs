@@ -89,7 +89,7 @@ pub(super) fn compose(workspace: &Workspace, _: Extent) -> Result<Found> {
         &["--file", "docker-compose.yml", "config", "--services"],
     );
     let services = process::output(command)?;
-    for service in ["keys", "n1", "n2", "n3"] {
+    for service in ["cli", "n1", "n2", "n3"] {
         if !services.lines().any(|line| line == service) {
             bail!("docker-compose.yml has no service {service}");
         }
@@ -108,8 +108,8 @@ pub(super) fn systemd(workspace: &Workspace, _: Extent) -> Result<Found> {
     let unit = fs::read_to_string(workspace.root().join(UNIT))?;
     let copy = workspace.target_dir()?.join("evermind.service");
     fs::create_dir_all(workspace.target_dir()?)?;
-    fs::write(&copy, unit.replace("/usr/local/bin/evermind", "/bin/true"))?;
-    let mut verify = workspace.program("systemd-analyze", &["verify"]);
+    fs::write(&copy, unit.replace("=evermind serve", "=true serve"))?;
+    let mut verify = workspace.program("systemd-analyze", &["verify", "--man=no"]);
     verify.arg(copy);
     // An unknown setting is only a warning.
     let (passed, text) = process::watched(verify)?;
