@@ -1,99 +1,90 @@
-//! Builds the release tarball: the binary, the list of its crates, the README, the changelog and
-//! the licences.
+//! `cargo xtask dist`: builds one static binary for each architecture, and every package from these
+//! binaries. The templates and the smoke test are in deploy/packages.
 
+mod archive;
+mod binary;
 mod components;
+mod files;
+mod image;
+mod npm;
 pub(crate) mod pgo;
+mod release;
+mod system;
+mod wheel;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::process::{self, remove_dir};
-use crate::tidy;
+use self::binary::{Arch, Binary, Profile};
+use self::release::Release;
+use crate::process;
 use crate::workspace::Workspace;
 
-/// The documents in the tarball.
-const DOCUMENTS: [&str; 4] = ["README.md", "CHANGELOG.md", "LICENSE-APACHE", "LICENSE-MIT"];
+/// The required programs, and the command that installs each.
+const TOOLS: [(&str, &str); 8] = [
+    ("buildah", "apt-get install buildah"),
+    ("cargo-auditable", "cargo install --locked cargo-auditable"),
+    ("cargo-cyclonedx", "cargo install --locked cargo-cyclonedx"),
+    ("cargo-zigbuild", "pip install cargo-zigbuild ziglang"),
+    ("dpkg-deb", "apt-get install dpkg"),
+    ("npm", "apt-get install npm"),
+    ("rpmbuild", "apt-get install rpm"),
+    ("wheel", "pip install wheel"),
+];
 
-/// Builds and packs the release binary, then unpacks the tarball and runs the binary in it.
-pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
+/// The arguments of `cargo xtask dist`.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Dist {
+    /// The cargo profile.
+    #[arg(long, value_enum, default_value_t)]
+    profile: Profile,
+    /// Pack this static binary instead of building; repeat it for the other architecture. One of
+    /// them must run on this machine.
+    #[arg(long, value_name = "FILE")]
+    binary: Vec<PathBuf>,
+}
+
+impl Dist {
+    /// Returns `true` unless the packages are only a trial.
+    pub(crate) fn is_for_release(&self) -> bool {
+        self.profile == Profile::Dist
+    }
+}
+
+/// Builds every package and their checksums. Returns their directory, which has no other files.
+pub(crate) fn build(workspace: &Workspace, dist: &Dist) -> Result<PathBuf> {
     // Checked first, because the build takes minutes.
-    components::check_tools(workspace)?;
-    for document in DOCUMENTS {
-        let document = workspace.root().join(document);
+    for (tool, install) in TOOLS {
         ensure!(
-            document.is_file(),
-            "{} is missing, and is part of the tarball",
-            document.display()
+            workspace.has(tool),
+            "{tool} is not installed\nhint: {install}"
         );
     }
-    let binary = pgo::build(workspace, &["auditable", "build"])?;
+    let binaries: Result<Vec<_>> = if dist.binary.is_empty() {
+        let build = |arch| Binary::build(workspace, arch, dist.profile);
+        Arch::ALL.into_iter().map(build).collect()
+    } else {
+        let open = |path: &PathBuf| Binary::open(workspace, path);
+        dist.binary.iter().map(open).collect()
+    };
+    let binaries = binaries?;
 
-    let target = workspace.compiler("host")?;
-    let name = format!("evermind-{}-{target}", workspace.version()?);
-    tidy::check_binary(workspace, &binary)?;
-    let dist = workspace.target_dir()?.join("dist");
-    let stage = dist.join(&name);
-    remove_dir(&stage)?;
-    fs::create_dir_all(&stage).with_context(|| format!("creating {}", stage.display()))?;
-    copy(&binary, &stage.join("evermind"))?;
-    for document in DOCUMENTS {
-        copy(&workspace.root().join(document), &stage.join(document))?;
+    let release = Release::prepare(workspace, &binaries)?;
+    for binary in &binaries {
+        archive::build(&release, binary)?;
+        wheel::build(&release, binary)?;
+        system::deb(&release, binary)?;
+        system::rpm(&release, binary)?;
     }
+    npm::build(&release, &binaries)?;
+    image::build(&release, &binaries)?;
 
-    let date = process::output(workspace.program("git", &["log", "-1", "--format=%ct"]));
-    let date = date.unwrap_or_else(|_| "0".to_owned());
-    components::write(workspace, date.trim(), &stage.join(components::LIST))?;
-
-    let tarball = dist.join(format!("{name}.tar.gz"));
-    pack(workspace, &dist, &name, date.trim(), &tarball)?;
-    remove_dir(&stage)?;
-    try_out(workspace, &dist, &name, &tarball)?;
-    Ok(tarball)
-}
-
-/// Packs a directory reproducibly: sorted by name, without an owner, and with the date of the
-/// commit.
-fn pack(workspace: &Workspace, dist: &Path, name: &str, date: &str, tarball: &Path) -> Result<()> {
-    let mut tar = workspace.program("tar", &["--create", "--use-compress-program=gzip -n -9"]);
-    tar.arg("--file").arg(tarball).arg("--directory").arg(dist);
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
-    tar.arg(format!("--mtime=@{date}")).arg(name);
-    process::run(tar)?;
-
-    let mut sum = workspace.program("sha256sum", &[]);
-    sum.current_dir(dist).arg(format!("{name}.tar.gz"));
-    let sum = process::output(sum)?;
-    let file = dist.join(format!("{name}.tar.gz.sha256"));
-    fs::write(&file, sum).with_context(|| format!("writing {}", file.display()))
-}
-
-/// Tests the tarball: verifies the checksum, unpacks it, and runs `evermind --version`.
-fn try_out(workspace: &Workspace, dist: &Path, name: &str, tarball: &Path) -> Result<()> {
-    let mut check = workspace.program("sha256sum", &["--check", "--quiet"]);
-    check.current_dir(dist).arg(format!("{name}.tar.gz.sha256"));
-    process::run(check)?;
-
-    let trial = dist.join("trial");
-    remove_dir(&trial)?;
-    fs::create_dir_all(&trial).with_context(|| format!("creating {}", trial.display()))?;
-    let mut tar = workspace.program("tar", &["--extract", "--file"]);
-    tar.arg(tarball).arg("--directory").arg(&trial);
-    process::run(tar)?;
-    let binary = trial.join(name).join("evermind");
-    let printed = process::output(workspace.program(&binary.to_string_lossy(), &["--version"]))?;
-    let expected = format!("evermind {}", workspace.version()?);
-    ensure!(
-        printed.starts_with(&expected),
-        "the binary in the tarball reports {printed:?} where {expected:?} was expected"
-    );
-    let crates = components::check(&trial.join(name))?;
-    eprintln!("the tarball lists {crates} components");
-    remove_dir(&trial)
-}
-
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::copy(from, to).with_context(|| format!("copying {}", from.display()))?;
-    Ok(())
+    let mut sum = release.program("sha256sum", &["--"]);
+    sum.current_dir(&release.out);
+    sum.args(files::names(&release.out)?);
+    fs::write(release.out.join("SHA256SUMS"), process::output(sum)?)?;
+    process::remove_dir(&release.work)?;
+    Ok(release.out)
 }

@@ -84,9 +84,9 @@ enum Command {
     Previous,
     /// Build the server with profile-guided optimisation, and print the path of the binary.
     Pgo,
-    /// Build the release tarball, target/dist/evermind-VERSION-TARGET.tar.gz, and its sha256. Fails
-    /// if `claims` does.
-    Dist,
+    /// Build every package in target/packages: archives, wheels, npm, .deb, .rpm, image and
+    /// checksums. With the profile `dist`, fails if `claims` does.
+    Dist(dist::Dist),
 }
 
 fn main() -> ExitCode {
@@ -138,14 +138,16 @@ fn run(cli: &Cli) -> Result<bool> {
             Ok(true)
         }
         Command::Pgo => {
-            println!("{}", dist::pgo::build(&workspace, &["build"])?.display());
+            let host = workspace.compiler("host")?;
+            let binary = dist::pgo::build(&workspace, &["build"], &host, &[])?;
+            println!("{}", binary.display());
             Ok(true)
         }
-        Command::Dist => {
-            if !claims::run(&workspace)? {
+        Command::Dist(arguments) => {
+            if arguments.is_for_release() && !claims::run(&workspace)? {
                 return Ok(false);
             }
-            println!("{}", dist::build(&workspace)?.display());
+            println!("{}", dist::build(&workspace, arguments)?.display());
             Ok(true)
         }
     }

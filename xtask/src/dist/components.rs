@@ -1,8 +1,8 @@
-//! The software bill of materials for vulnerability scanners: a `CycloneDX` file in the tarball,
-//! and a copy inside the binary (`cargo auditable`).
+//! The software bill of materials for vulnerability scanners: a `CycloneDX` file in the packages.
+//! `cargo auditable` puts a second list inside the binary.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -10,36 +10,22 @@ use serde_json::Value;
 use crate::process;
 use crate::workspace::Workspace;
 
-/// The list in the tarball.
+/// The name of the file.
 pub(super) const LIST: &str = "evermind.cdx.json";
 /// The suffix of the files that `cargo cyclonedx` writes next to each manifest of the workspace.
 const WRITTEN: &str = "_bin.cdx.json";
-/// The section of the binary that `cargo auditable` adds.
-const SECTION: &[u8] = b".dep-v0";
 /// The `CycloneDX` components of the vendored JavaScript libraries.
 const VENDORED: &str = "console/vendor/components.json";
-const TOOLS: [&str; 2] = ["cargo-auditable", "cargo-cyclonedx"];
 
-/// Fails if a required tool is not installed.
-pub(super) fn check_tools(workspace: &Workspace) -> Result<()> {
-    for tool in TOOLS {
-        ensure!(
-            workspace.has(tool),
-            "{tool} is not installed\nhint: cargo install --locked {}",
-            TOOLS.join(" ")
-        );
-    }
-    Ok(())
-}
-
-/// Writes the list of every crate in the binary, reproducibly. `date` is in seconds since 1970.
-pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> {
+/// Returns the list of every crate in the binary, reproducibly. `date` is in seconds since 1970.
+pub(super) fn list(workspace: &Workspace, date: &str, target: &str) -> Result<String> {
     let mut list = workspace.cargo(&["cyclonedx", "--quiet", "--format=json"]);
     list.args([
         "--describe=binaries",
         "--no-build-deps",
         "--spec-version=1.5",
     ]);
+    list.args(["--target", target]);
     list.env("SOURCE_DATE_EPOCH", date);
     process::run(list)?;
     let root = workspace.root();
@@ -69,15 +55,6 @@ pub(super) fn write(workspace: &Workspace, date: &str, to: &Path) -> Result<()> 
     components
         .context("the SBOM has no components")?
         .extend(vendored);
-    fs::write(to, serde_json::to_string_pretty(&list)?)
-        .with_context(|| format!("writing {}", to.display()))
-}
-
-/// Checks the list in the tarball and the list in the binary. Returns the number of components.
-pub(super) fn check(folder: &Path) -> Result<usize> {
-    let list: Value = serde_json::from_slice(&fs::read(folder.join(LIST))?)
-        .with_context(|| format!("reading {LIST}"))?;
-    let crates = list["components"].as_array().map_or(0, Vec::len);
     let has = |name: &str| {
         let mut crates = list["components"].as_array().into_iter().flatten();
         crates.any(|component| component["name"] == name)
@@ -86,10 +63,5 @@ pub(super) fn check(folder: &Path) -> Result<usize> {
         has("openraft") && has("evermind-lock") && has("swagger-ui-dist") && !has("turmoil"),
         "{LIST} does not list the binary's dependencies"
     );
-    let binary = fs::read(folder.join("evermind"))?;
-    ensure!(
-        binary.windows(SECTION.len()).any(|bytes| bytes == SECTION),
-        "the binary does not list its crates"
-    );
-    Ok(crates)
+    Ok(serde_json::to_string_pretty(&list)?)
 }

@@ -21,12 +21,20 @@ const HINT: &str = "hint: rustup component add llvm-tools";
 
 /// Builds a server that counts its branches, runs it under load, and builds it again with these
 /// counts. Returns the path of the binary. `verb` is the cargo command that builds, such as
-/// `["build"]`.
-pub(crate) fn build(workspace: &Workspace, verb: &[&str]) -> Result<PathBuf> {
+/// `["build"]`. Binaries for `target` must run on this machine. The second build also gets
+/// the compiler flags in `flags`.
+pub(crate) fn build(
+    workspace: &Workspace,
+    verb: &[&str],
+    target: &str,
+    flags: &[&str],
+) -> Result<PathBuf> {
     // Checked first, because each build takes minutes.
     let mut merge = profdata(workspace)?;
     let dir = workspace.target_dir()?.join("pgo");
-    let counting = build_with(workspace, verb, &dir.join("generate"), "-Cprofile-generate")?;
+    let build = |name, flags: &[&str]| build_with(workspace, verb, target, &dir.join(name), flags);
+    // Zig cannot link the profiler: it takes the symbol after `-u` for a file.
+    let counting = build("generate", &["-Cprofile-generate", "-Clinker=cc"])?;
 
     let counts = dir.join("counts");
     process::remove_dir(&counts)?;
@@ -36,7 +44,7 @@ pub(crate) fn build(workspace: &Workspace, verb: &[&str]) -> Result<PathBuf> {
     process::run(merge)?;
 
     let flag = format!("-Cprofile-use={}", profile.display());
-    let built = build_with(workspace, verb, &dir.join("use"), &flag)?;
+    let built = build("use", &[flags, &[&flag]].concat())?;
     let program = dir.join("evermind");
     // A running binary cannot be overwritten, only replaced.
     let _ = fs::remove_file(&program);
@@ -44,20 +52,31 @@ pub(crate) fn build(workspace: &Workspace, verb: &[&str]) -> Result<PathBuf> {
     Ok(program)
 }
 
-fn build_with(workspace: &Workspace, verb: &[&str], dir: &Path, flag: &str) -> Result<PathBuf> {
-    // With `--target` the flag does not apply to build scripts, whose counts would be mixed in.
-    let host = workspace.compiler("host")?;
-    let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
-    let flags: Vec<_> = inherited.split_whitespace().chain([flag]).collect();
+fn build_with(
+    workspace: &Workspace,
+    verb: &[&str],
+    target: &str,
+    dir: &Path,
+    flags: &[&str],
+) -> Result<PathBuf> {
+    // With `--target` the flags do not apply to build scripts, whose counts would be mixed in.
     let mut cargo = workspace.cargo(verb);
     cargo
         .args(["--locked", "--profile", "dist", "--package", "evermind"])
-        .args(["--bin", "evermind", "--target", &host, "--target-dir"])
-        .arg(dir)
-        // Unlike `RUSTFLAGS`, this allows spaces in a path.
-        .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
+        .args(["--bin", "evermind", "--target", target, "--target-dir"])
+        .arg(dir);
+    add_rustflags(&mut cargo, flags);
     process::run(cargo)?;
-    Ok(dir.join(host).join("dist/evermind"))
+    Ok(dir.join(target).join("dist/evermind"))
+}
+
+/// Passes `flags` to the compiler, in addition to the flags in `RUSTFLAGS`.
+pub(super) fn add_rustflags(cargo: &mut Command, flags: &[&str]) {
+    let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
+    let mut all: Vec<_> = inherited.split_whitespace().collect();
+    all.extend(flags);
+    // Unlike `RUSTFLAGS`, this allows spaces in a path.
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", all.join("\u{1f}"));
 }
 
 /// Prepares the tool that merges counts: the toolchain's own, or else the one in the path.
