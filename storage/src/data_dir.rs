@@ -3,6 +3,8 @@
 mod disk_history;
 mod error;
 mod lock;
+mod marks;
+mod member_file;
 mod node_file;
 mod restored;
 mod small_file;
@@ -11,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
 use serde::{Deserialize, Serialize};
 
 use self::node_file::NodeFile;
@@ -18,8 +21,10 @@ use crate::disk::{Disk, parent_dir};
 use crate::entry::LogIdRecord;
 
 pub use disk_history::{Contradiction, DiskHistory, PeerHistories};
-pub use error::{DataDirError, REPLACE_OR_RESTORE};
+pub use error::{DataDirError, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
 pub use lock::DirLock;
+pub use marks::{Mark, SET_ASIDE_DIR};
+pub use member_file::{BootstrapPlan, LocalMember, PlannedMember};
 pub use restored::{IN_PLACE_DIR, NO_DATA};
 
 const LOG_DIR: &str = "log";
@@ -61,11 +66,14 @@ impl Enrolment {
 /// | name | contents |
 /// | --- | --- |
 /// | `node` | the node's id, cluster and start count |
+/// | `member` | the node's name, and the plan of the bootstrap |
 /// | `peers` | the disk history of the node's peers |
 /// | `lock` | empty; locked while the directory is in use |
 /// | `log/` | the Raft log |
 /// | `table/` | the checkpoint of the lock table |
 /// | `snapshot/` | the newest snapshot |
+/// | `removed`, `superseded` | empty; see [`Mark`] |
+/// | `aside-removed/` | the data from before the node's last removal |
 ///
 /// The node file is created last, after all directories are on disk, so a directory without it was
 /// never used. A lost node file is never recreated.
@@ -73,6 +81,7 @@ impl Enrolment {
 pub struct DataDir {
     path: PathBuf,
     node_file: NodeFile,
+    member: Option<LocalMember>,
     _lock: Option<DirLock>,
 }
 
@@ -106,6 +115,9 @@ impl DataDir {
                     return Err(DataDirError::Incomplete { path: dir });
                 }
             }
+            if node_file.enrolment.settled().is_none() {
+                restored::discard_unfinished(disk, path)?;
+            }
             node_file
         } else {
             restored::check_not_in_place(disk, path)?;
@@ -124,12 +136,14 @@ impl DataDir {
                 initialized: false,
             }
         };
+        let member = LocalMember::read(disk, path, node_file.enrolment.settled())?;
         node_file.incarnation += 1;
         node_file.previous_start = std::mem::replace(&mut node_file.start, start);
         node_file.write(disk, path)?;
         Ok(Self {
             path: path.into(),
             node_file,
+            member,
             _lock: lock,
         })
     }
@@ -142,6 +156,82 @@ impl DataDir {
             restored::check_not_in_place(disk, path)?;
         }
         Ok(node_file.and_then(|file| file.enrolment.settled()))
+    }
+
+    /// Reads the name stored in a data directory without changing anything; `None` if the directory
+    /// has no cluster or no name yet. Blocks. Fails like [`DataDir::cluster_of`].
+    pub fn name_of(disk: &dyn Disk, path: &Path) -> Result<Option<NodeName>, DataDirError> {
+        let member = LocalMember::read(disk, path, Self::cluster_of(disk, path)?)?;
+        Ok(member.map(|member| member.name))
+    }
+
+    /// Durably makes an empty directory part of a cluster. `enrolment` is
+    /// [`Enrolment::Bootstrapping`] or [`Enrolment::Member`]. Blocks. Fails on an I/O error.
+    ///
+    /// # Panics
+    /// If the directory has a cluster already.
+    pub fn settle(
+        &mut self,
+        disk: &dyn Disk,
+        node: NodeId,
+        enrolment: fn(ClusterId) -> Enrolment,
+        member: LocalMember,
+    ) -> Result<(), DataDirError> {
+        let before = self.node_file;
+        assert!(
+            before.enrolment.settled().is_none(),
+            "the cluster id of a data directory never changes"
+        );
+        member.write(disk, &self.path)?;
+        let settled = NodeFile {
+            enrolment: enrolment(member.cluster),
+            node,
+            // Release 0.1.0 created the log before the enrolment. That log is empty.
+            initialized: false,
+            ..before
+        };
+        self.update(disk, settled)?;
+        self.member = Some(member);
+        Ok(())
+    }
+
+    /// Returns the name and bootstrap plan of a directory that has a cluster. Stores `name` first if
+    /// the directory has none, as after a restore or an upgrade. Blocks.
+    ///
+    /// # Errors
+    /// If the directory has another name, or on an I/O error.
+    ///
+    /// # Panics
+    /// If the directory has no cluster.
+    pub fn member_named(
+        &mut self,
+        disk: &dyn Disk,
+        name: &NodeName,
+    ) -> Result<LocalMember, DataDirError> {
+        match &self.member {
+            Some(member) if member.name == *name => Ok(member.clone()),
+            Some(member) => Err(DataDirError::OtherName {
+                path: self.path.clone(),
+                found: member.name.clone(),
+                wanted: name.clone(),
+            }),
+            None => {
+                let cluster = self.enrolment().settled();
+                let member = LocalMember {
+                    cluster: cluster.expect("the caller has enrolled the directory"),
+                    name: name.clone(),
+                    first_token: 0,
+                    plan: None,
+                };
+                member.write(disk, &self.path)?;
+                Ok(self.member.insert(member).clone())
+            }
+        }
+    }
+
+    /// Returns the plan of the bootstrap, if this node is an initial member of its cluster.
+    pub fn plan(&self) -> Option<&BootstrapPlan> {
+        self.member.as_ref()?.plan.as_ref()
     }
 
     /// Durably records that the log was created, so that a missing log is later reported as data
@@ -244,7 +334,12 @@ impl DataDir {
 
     /// Returns the directory of the checkpoint.
     pub fn table(&self) -> PathBuf {
-        self.path.join(TABLE_DIR)
+        Self::table_dir(&self.path)
+    }
+
+    /// Returns the directory of the checkpoint in the data directory at `path`.
+    pub fn table_dir(path: &Path) -> PathBuf {
+        path.join(TABLE_DIR)
     }
 
     /// Returns the directory of the snapshots.

@@ -233,15 +233,51 @@ pub async fn write_to(
     new: NewCluster,
     event: AuditEvent,
 ) -> Result<NodeId, RestoreError> {
+    // No node starts in the directory until the node file is written.
+    DataDir::begin_restore(&*disk, path)?;
+    let written = write_state(&disk, executor, path, old, new.restoration, event);
+    let node = written.await?;
+    DataDir::finish_restore(&*disk, path, node, new.id, new.disk)?;
+    Ok(node)
+}
+
+/// Restores a cluster like [`write()`], but into the open directory of an empty node. The directory
+/// keeps its id, so `new.disk` is ignored. After an interruption it is empty at the next start.
+///
+/// # Errors
+/// On an I/O error.
+///
+/// # Panics
+/// If the directory has a cluster.
+pub async fn write_into(
+    disk: Arc<dyn Disk>,
+    executor: Arc<dyn BlockingExecutor>,
+    dir: &mut DataDir,
+    old: OldState,
+    new: NewCluster,
+    event: AuditEvent,
+) -> Result<(), RestoreError> {
+    dir.begin_restore_here(&*disk)?;
+    let written = write_state(&disk, executor, dir.path(), old, new.restoration, event);
+    let node = written.await?;
+    Ok(dir.finish_restore_here(&*disk, node, new.id)?)
+}
+
+/// Writes the snapshot and the log of a restored node. Returns the node id.
+async fn write_state(
+    disk: &Arc<dyn Disk>,
+    executor: Arc<dyn BlockingExecutor>,
+    path: &Path,
+    old: OldState,
+    restoration: Restoration,
+    event: AuditEvent,
+) -> Result<NodeId, RestoreError> {
     let node = old.table.restored_node();
     let io = |source| RestoreError::Io {
         path: path.into(),
         source,
     };
-    // 1. Mark the directory as unfinished, so that no node starts in it.
-    DataDir::begin_restore(&*disk, path)?;
-
-    // 2. Write the state as a snapshot.
+    // 1. Write the state as a snapshot.
     let meta = StateMeta {
         last_applied: Some(old.last),
         membership: StoredMembershipRecord {
@@ -253,23 +289,15 @@ pub async fn write_to(
         },
         cluster_ms: old.table.now_ms(),
     };
-    let records = records(old.table, new.restoration, event);
+    let records = records(old.table, restoration, event);
     let snapshots = DataDir::snapshot_dir(path);
-    write_restored(Arc::clone(&disk), &snapshots, meta, records).map_err(io)?;
+    write_restored(Arc::clone(disk), &snapshots, meta, records).map_err(io)?;
 
-    // 3. Save a vote with a higher term than any entry, so that the node never reuses a past term.
+    // 2. Save a vote with a higher term than any entry, so that the node never reuses a past term.
     let options = LogOptions::default();
-    let mut log = LogStore::open(
-        &DataDir::log_dir(path),
-        Arc::clone(&disk),
-        executor,
-        options,
-    )?;
+    let mut log = LogStore::open(&DataDir::log_dir(path), Arc::clone(disk), executor, options)?;
     let vote = Vote::new(old.last.term + 1, node);
     log.save_vote(&vote).await.map_err(io)?;
     log.shutdown().await;
-
-    // 4. Commit the restore by writing the node file.
-    DataDir::finish_restore(&*disk, path, node, new.id, new.disk)?;
     Ok(node)
 }

@@ -4,13 +4,19 @@ use std::io;
 use std::path::PathBuf;
 
 use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
 
 use crate::codec::Unsupported;
 
 /// The advice shown to the operator when a data directory has lost data.
-pub const REPLACE_OR_RESTORE: &str = "replace the node: create a token with `evermind cluster token`, then start the node with an \
-    empty --data-dir, --join and --join-token-file; or restore the data directory exactly as it \
-    was at its last shutdown, never from an older copy";
+pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir (a node without seeds also needs --join, and \
+    --join-token-file with a token from `evermind cluster token`); or restore the data directory exactly \
+    as it was at its last shutdown, never from an older copy";
+
+/// The advice shown to the operator when a newer cluster has replaced the cluster of a node.
+pub const JOIN_THE_NEWER_CLUSTER: &str = "the data is kept, and must not serve again: to join the newer cluster, move the contents of the \
+    data directory away and start the node. Only if the newer cluster was a mistake and is stopped \
+    for good, delete the file `superseded` in the data directory instead";
 
 /// An error from opening or creating a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +37,25 @@ pub enum DataDirError {
         /// The id of the node that tried to open the data directory.
         wanted: NodeId,
     },
-    /// The data directory's `node` or `peers` file is corrupt.
+    /// The directory belongs to a node with another name.
+    #[error("{path} belongs to the node named {found}, but this node is named {wanted}")]
+    OtherName {
+        /// The directory.
+        path: PathBuf,
+        /// The name stored in the directory.
+        found: NodeName,
+        /// The name of the node that tried to open the directory.
+        wanted: NodeName,
+    },
+    /// A newer cluster has replaced the cluster that the directory belongs to.
+    #[error(
+        "a newer cluster has superseded the cluster of this data directory (marker file {marker})"
+    )]
+    Superseded {
+        /// The marker file.
+        marker: PathBuf,
+    },
+    /// The data directory's `node`, `member` or `peers` file is corrupt.
     #[error("{path} is damaged: {why}")]
     Damaged {
         /// The file.
@@ -109,6 +133,10 @@ impl DataDirError {
                     "start with --node-id {found}, or choose another --data-dir"
                 ));
             }
+            Self::OtherName { .. } => {
+                "a node keeps its name: start it without --name, or choose another --data-dir"
+            }
+            Self::Superseded { .. } => JOIN_THE_NEWER_CLUSTER,
             Self::Damaged { .. } => {
                 return Some(format!(
                     "the file is never recreated, because the node would forget its votes: \

@@ -5,6 +5,7 @@ use std::path::Path;
 use evermind_lock::command::NodeId;
 
 use super::error::DataDirError;
+use super::marks;
 use super::node_file::NodeFile;
 use super::{ClusterId, DataDir, Enrolment, create, io_error};
 use crate::disk::Disk;
@@ -31,7 +32,51 @@ pub(super) fn is_unfinished(disk: &dyn Disk, path: &Path) -> Result<bool, DataDi
     disk.exists(&marker).map_err(io_error(&marker))
 }
 
+/// Deletes the files of a restore that began with [`DataDir::begin_restore_here`] and was
+/// interrupted. The `node` file must not name a cluster.
+pub(super) fn discard_unfinished(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
+    if is_unfinished(disk, path)? {
+        marks::delete_data(disk, path).map_err(io_error(path))?;
+        remove_marker(disk, path)?;
+    }
+    Ok(())
+}
+
+fn remove_marker(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
+    let marker = path.join(MARKER);
+    disk.remove(&marker).map_err(io_error(&marker))?;
+    disk.sync_dir(path).map_err(io_error(path))
+}
+
 impl DataDir {
+    /// Prepares this open directory, which has no cluster, for a restore. If the process stops
+    /// before [`DataDir::finish_restore_here`], the directory is empty again at the next start.
+    pub(crate) fn begin_restore_here(&self, disk: &dyn Disk) -> Result<(), DataDirError> {
+        assert!(
+            self.enrolment().settled().is_none(),
+            "a restore never overwrites the data of a member"
+        );
+        marks::create(disk, &self.path, MARKER).map_err(io_error(&self.path))?;
+        marks::delete_data(disk, &self.path).map_err(io_error(&self.path))
+    }
+
+    /// Commits a restore into this open directory.
+    pub(crate) fn finish_restore_here(
+        &mut self,
+        disk: &dyn Disk,
+        node: NodeId,
+        cluster: ClusterId,
+    ) -> Result<(), DataDirError> {
+        let node_file = NodeFile {
+            enrolment: Enrolment::Member(cluster),
+            node,
+            initialized: true,
+            ..self.node_file
+        };
+        self.update(disk, node_file)?;
+        remove_marker(disk, &self.path)
+    }
+
     /// Prepares a data directory for a restore. No node can start in the directory until
     /// [`DataDir::finish_restore`] is called. Blocks.
     ///
@@ -71,8 +116,6 @@ impl DataDir {
             initialized: true,
         };
         node_file.write(disk, path)?;
-        let marker = path.join(MARKER);
-        disk.remove(&marker).map_err(io_error(&marker))?;
-        disk.sync_dir(path).map_err(io_error(path))
+        remove_marker(disk, path)
     }
 }

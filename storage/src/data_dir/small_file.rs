@@ -10,7 +10,7 @@ use super::error::DataDirError;
 use crate::codec::{self, CodecError};
 use crate::disk::{Disk, read_exact_at, write_all_at};
 
-/// Maximum size of the `node` and `peers` files, in bytes. A larger file is reported as damaged.
+/// Maximum size of such a file, in bytes. A larger file is reported as damaged.
 const BYTES_MAX: u64 = 64 << 10;
 
 pub(super) struct SmallFile {

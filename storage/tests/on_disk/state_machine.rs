@@ -4,6 +4,7 @@ mod backup;
 mod checkpoint;
 mod data_dir;
 mod largest_state;
+mod marks;
 mod open;
 mod power;
 mod snapshot;

@@ -2,14 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::names::AuditText;
 use evermind_lock::table::{LockTable, Restoration};
 use evermind_storage::data_dir::{DataDir, DataDirError};
-use evermind_storage::disk::RealDisk;
+use evermind_storage::disk::{Disk, RealDisk};
 use evermind_storage::restore::{self, NewCluster, OldState, RestoreError};
 use evermind_storage::state_machine::{BackupFile, BackupOrigin, SnapshotError};
+use evermind_storage::testing::{InlineExecutor, Op, SimDisk};
 
 use super::support::{Log, Node, Place};
 
@@ -169,6 +171,38 @@ async fn an_interrupted_restore_is_refused_until_the_directory_is_empty() {
         );
         assert!(refused.hint().unwrap().contains("delete everything"));
     }
+}
+
+#[tokio::test]
+async fn an_interrupted_restore_into_a_waiting_node_leaves_it_empty() {
+    fn open(disk: &SimDisk) -> DataDir {
+        DataDir::open(disk, "/data".as_ref(), None, 1, 1, None).unwrap()
+    }
+    /// Cuts the power of a copy. Returns `true` if the restore is complete, and `false` if undone.
+    fn is_restored(disk: &SimDisk, seed: u64) -> bool {
+        let disk = disk.fork().power_cut(seed);
+        let dir = open(&disk);
+        let is_member = dir.enrolment().settled() == Some(NEW.id);
+        for sub in [dir.log(), dir.snapshot()] {
+            assert_eq!(!disk.list(&sub).unwrap().is_empty(), is_member, "{seed}");
+        }
+        is_member
+    }
+    let disk = SimDisk::default();
+    let mut dir = open(&disk);
+    let (watched, undone) = (disk.clone(), Arc::new(AtomicUsize::new(0)));
+    let count = Arc::clone(&undone);
+    disk.on_call(move |call| {
+        if matches!(call.op, Op::Rename | Op::SyncDir) && !is_restored(&watched, call.number) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    let (shared, executor) = (Arc::new(disk.clone()), Arc::new(InlineExecutor));
+    let old = old_state(10).await;
+    let written = restore::write_into(shared, executor, &mut dir, old, NEW, event());
+    written.await.unwrap();
+    assert!(is_restored(&disk, 0) && !dir.is_fresh());
+    assert!(undone.load(Ordering::Relaxed) > 5);
 }
 
 #[tokio::test]
