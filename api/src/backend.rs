@@ -136,6 +136,8 @@ pub struct Events {
 pub enum Condition {
     /// The node has a leader, has caught up since it started, and its disk is not stalled.
     Ready,
+    /// The node votes, or is meant to be a learner.
+    InRole,
     /// The node is a busy leader that asks clients to send keep-alives to another node.
     SheddingKeepAlives,
 }
@@ -228,6 +230,7 @@ impl Backend for Node {
     fn is(&self, condition: Condition) -> bool {
         match condition {
             Condition::Ready => self.is_ready(),
+            Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }
     }

@@ -197,6 +197,11 @@ mutants! {
     BatchResultsReversed = "batch-results-reversed": "the results of a batch are in the reverse order of its operations";
     BatchedExtendLosesNumber = "batched-extend-loses-number": "an extend in a batch loses its sequence number or idempotency key, so a retry extends the lease again";
     WrittenBatchReleased = "written-batch-released": "the grants of a batch are released although its response was written";
+    JoinWithoutAdmission = "join-without-admission": "an empty node joins although its name is not admitted";
+    NoDialBack = "no-dial-back": "a join is recorded without a check of the address that the node advertises";
+    TokensFromOne = "tokens-from-one": "a new cluster starts its fencing tokens at 1";
+    SupersededKeepsServing = "superseded-keeps-serving": "a node keeps serving although a newer cluster has admitted its name";
+    SetAsideAfterWrongCluster = "set-aside-after-wrong-cluster": "a node sets its data aside when a peer belongs to another cluster";
 }
 
 impl Mutant {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 pub use evermind_lock::member::Role as WantedRole;
+use evermind_lock::names::NodeName;
 
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub enum Role {
 pub struct MemberStatus {
     /// The member's node id.
     pub id: NodeId,
+    /// The member's name, if the cluster has recorded one.
+    pub name: Option<NodeName>,
     /// The member's client URL, `http://host:port`; empty until the member has reported it.
     pub http: String,
     /// The address (`host:port`) at which other nodes connect to this member.
@@ -68,6 +71,10 @@ pub struct ClusterStatus {
     pub term: u64,
     /// All members, ordered by id.
     pub members: Vec<MemberStatus>,
+    /// The admitted names under which no node has joined yet, with their roles.
+    pub pending: Vec<(NodeName, WantedRole)>,
+    /// The sets of voters, each of which must have a majority: two during joint consensus.
+    pub voter_sets: Vec<Vec<NodeId>>,
     /// The index of the last log entry that the reporting node has applied.
     pub applied_index: u64,
     /// A prefix for displaying lock names. It is not part of any lock key.

@@ -39,7 +39,10 @@ use tokio::time::timeout;
 pub use self::lifecycle::config::{
     Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing,
 };
+pub use self::lifecycle::identity::survey;
 pub use self::lifecycle::shutdown::StopReason;
+pub use self::membership::enrolment::error::BootstrapError;
+pub use self::membership::enrolment::waiting::{BootstrapRequest, Waiting};
 pub use self::membership::remembered::Remembered;
 pub use self::reads::metrics::NodeMetrics;
 pub use self::time::clock::{Clocks, SystemClocks};
@@ -48,7 +51,9 @@ pub use self::watch::{
     SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
 };
 pub use self::writes::acquisition::Acquisition;
+pub use crate::peer::Survey;
 pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
+pub use evermind_storage::state_machine::BackupFile;
 
 use self::consensus::Raft;
 use self::lifecycle::shutdown::Resources;
@@ -63,6 +68,9 @@ use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
 const DETACH_MAX: Duration = Duration::from_secs(1);
+
+/// Time that an action waits for the first entries of a new cluster.
+const INITIALIZED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A handle to a running Raft node. Cheap to clone.
 #[derive(Clone)]
@@ -107,6 +115,15 @@ impl Node {
     /// [`NodeError::Stopping`] if the action cannot be submitted.
     pub async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
+        // An API key from before the plan of the bootstrap would allow grants that ignore the plan.
+        let is_initialized = || state.table.read(|table| table.global_prefix().is_some());
+        if !is_initialized() {
+            let mut applied = state.applied.subscribe();
+            let initialized = timeout(INITIALIZED_WITHIN, applied.wait_for(|_| is_initialized()));
+            if initialized.await.is_err() {
+                return Err(NodeError::no_leader());
+            }
+        }
         // Refuse this outside the log, because an older member could not even read the entry.
         if let Action::RaiseLevel(level) = action
             && let Some((node, level)) = state.peers.older_than(level).or_else(|| {
@@ -252,9 +269,11 @@ impl Node {
     }
 
     /// Waits for a fatal error, such as a disk failure or rejection by the peers. The caller should
-    /// then exit with an error.
+    /// then exit with an error, or start the node again if [`StopReason::restarts`].
     pub async fn stopped(&self) -> StopReason {
-        self.inner.state.shutdown.requested().await
+        let inner = &self.inner;
+        let reason = inner.state.shutdown.requested().await;
+        inner.resources.mark(&*inner.executor, reason).await
     }
 
     /// Stops the node. Acknowledged writes are already durable; pending operations fail. First

@@ -13,7 +13,7 @@
 //! | control | heartbeats, votes, pre-votes, leader transfer, read index | matched by request id |
 //! | forward | commands for the leader | in order |
 //! | snapshot | one snapshot, then it is closed | in order |
-//! | enrol | one bootstrap or join request | |
+//! | enrol | one survey, bootstrap or join request | |
 //!
 //! A frame is a `u32` length (little endian), a kind byte, and a body: see `codec`. A peer must not
 //! impersonate another node: see `auth::origin`. The handshake authenticates the peer, but not the
@@ -36,10 +36,13 @@ mod inbound;
 mod limits;
 mod outbound;
 mod purpose;
+mod survey;
 mod task;
 mod transport;
 
 pub use auth::admission::{Admission, PeerRejection};
+pub(crate) use auth::certificate::host_of;
+pub use auth::certificate::{CertificateNames, KnownAs};
 pub use auth::identity::{Contact, Identity, Secret};
 pub use auth::join_token::{JoinTerms, JoinToken, NotAToken, Replaces};
 pub use endpoint::address::AddressBook;
@@ -49,7 +52,7 @@ pub(crate) use endpoint::heartbeat_acks::HeartbeatAcks;
 pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
 pub(crate) use enrolment::{answers_at, ask, serve_questions};
-pub use enrolment_messages::{EnrolReply, EnrolRequest};
+pub use enrolment_messages::{EnrolReply, EnrolRequest, Survey, SurveyedMember};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
 };
@@ -58,6 +61,7 @@ pub use limits::*;
 pub use outbound::openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};
 pub use purpose::Purpose;
+pub(crate) use survey::{SurveyError, Surveyed, survey, survey_all};
 pub use transport::{
     Connect, Listen, PeerStream, Plain, SecureSession, Side, Stream, Tcp, Wrap, Wrapped,
 };

@@ -15,7 +15,7 @@ use evermind_protocol::{Code, Liveness, Readiness};
 use evermind_raft::api::Consistency;
 use http::Response;
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::contract::cluster::cluster_info;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page};
@@ -155,7 +155,8 @@ pub(crate) async fn cluster<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Response<Body> {
     let status = state.backend.status().cluster;
-    json(&cluster_info(&status, state.events.cluster_id))
+    let backups = state.gauges.backups();
+    json(&cluster_info(&status, state.events.cluster_id, backups))
 }
 
 /// Check that the process is alive
@@ -173,7 +174,7 @@ pub(crate) async fn livez() -> Response<Body> {
 /// Check that this node can serve requests
 ///
 /// A node is ready if it has a leader, has applied every log entry that was committed when it
-/// started, and its disk is not stalled.
+/// started, its disk is not stalled, and it votes, unless it is meant to be a learner.
 #[cfg_attr(test, utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "health",
     responses((status = 200, description = "The node is ready",
@@ -184,5 +185,9 @@ pub(crate) async fn readyz<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
 ) -> Result<Response<Body>, Problem> {
     respond::check_ready(&state)?;
+    if !state.backend.is(Condition::InRole) {
+        let detail = "this node is not ready: it serves requests, but does not vote";
+        return Err(Problem::new(Code::NotReady, detail));
+    }
     Ok(json(&Readiness { ready: true }))
 }

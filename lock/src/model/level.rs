@@ -24,4 +24,4 @@ pub const LEVEL_MIN: ClusterVersion = 1;
 pub const LEVEL_MAX: ClusterVersion = 2;
 
 /// The cluster version that adds lock options, sessions, and fair shares for tenants.
-pub(crate) const LEVEL_2: ClusterVersion = 2;
+pub const LEVEL_2: ClusterVersion = 2;

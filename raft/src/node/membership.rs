@@ -5,6 +5,8 @@ pub(super) mod enrolment;
 pub(super) mod history_store;
 pub(super) mod joining;
 pub(super) mod members;
+pub(super) mod own_name;
 pub(super) mod peer_directory;
 pub(super) mod preferences;
 pub(super) mod remembered;
+pub(super) mod seeds;

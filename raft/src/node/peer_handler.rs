@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_lock::command::{Command, NodeId};
+use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::state_machine::{
     SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore, StateMachineHandle,
@@ -25,9 +26,11 @@ use super::consensus::Raft;
 use super::leader::leader_hint::LeaderHint;
 use super::leader::leader_liveness::Append;
 use super::leader::transfer::transfer;
+use super::lifecycle::config::HAS_CLUSTER;
 use super::lifecycle::shutdown::StopReason;
 use super::membership::history_store::HistoryStore;
-use super::membership::joining::join;
+use super::membership::joining::{by_name, by_token};
+use super::membership::seeds::describe;
 use super::reads::read_index::confirmed;
 use super::state::NodeState;
 use super::writes::operation_tracker::Forwarded;
@@ -43,6 +46,7 @@ pub(crate) struct Handler {
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) endpoint: Arc<PeerEndpoint>,
     pub(crate) histories: Arc<HistoryStore>,
+    pub(crate) own: Arc<LocalMember>,
 }
 
 impl Handler {
@@ -247,34 +251,34 @@ impl PeerHandler for Handler {
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {
         let from = from.clone();
         Box::pin(async move {
+            let (state, endpoint, own) = (&self.state, &self.endpoint, &self.own);
             match request {
-                // The bootstrapping node restarted before it received this node's confirmation.
+                EnrolRequest::Survey => EnrolReply::Survey(describe(state, own)),
+                // The coordinator has not received this node's confirmation.
+                EnrolRequest::Commit(plan) if plan.cluster == own.cluster => EnrolReply::Accepted,
                 EnrolRequest::Propose { cluster, node }
                 | EnrolRequest::Bootstrap { cluster, node }
-                    if Some(cluster) == self.endpoint.identity.cluster && node == self.state.id =>
+                    if cluster == own.cluster && node == state.id =>
                 {
                     EnrolReply::Accepted
                 }
-                EnrolRequest::Propose { .. } | EnrolRequest::Bootstrap { .. } => {
-                    EnrolReply::Refused("it already belongs to a cluster".to_owned())
+                EnrolRequest::Propose { .. }
+                | EnrolRequest::Bootstrap { .. }
+                | EnrolRequest::Commit(_) => EnrolReply::Refused(HAS_CLUSTER.to_owned()),
+                EnrolRequest::JoinByName { cluster, name } => {
+                    let metrics = self.raft.server_metrics();
+                    let membership = Arc::clone(&metrics.borrow_watched().membership_config);
+                    let voters: Vec<_> = membership.membership().voter_ids().collect();
+                    by_name::join(state, endpoint, &from, (cluster, name), &voters).await
                 }
                 EnrolRequest::Join { token, role } => {
-                    join(&self.state, &self.endpoint, &from, token, role).await
+                    by_token::join(state, endpoint, &from, token, role).await
                 }
                 EnrolRequest::JoinReplacing {
                     token,
                     role,
                     replaces,
-                } => {
-                    join(
-                        &self.state,
-                        &self.endpoint,
-                        &from,
-                        token.with(replaces),
-                        role,
-                    )
-                    .await
-                }
+                } => by_token::join(state, endpoint, &from, token.with(replaces), role).await,
             }
         })
     }

@@ -54,6 +54,8 @@ pub struct PeerEndpoint {
     pub(super) log_throttle: PeerLogThrottle,
     /// Notified when an append connection to a peer is up.
     pub(super) append_connected: Notify,
+    /// Notified after each failed attempt to connect to a peer.
+    pub(crate) unreachable: Notify,
     pub(super) stats: PeerStats,
     pub(crate) heartbeats: HeartbeatAcks,
     pub(crate) commit_notices: Arc<CommitNotices>,
@@ -82,6 +84,7 @@ impl PeerEndpoint {
             }),
             log_throttle: PeerLogThrottle::default(),
             append_connected: Notify::new(),
+            unreachable: Notify::new(),
             stats: PeerStats::default(),
             heartbeats: HeartbeatAcks::default(),
             commit_notices: Arc::default(),

@@ -1,4 +1,4 @@
-//! The transport for bootstrap and join requests.
+//! The transport for survey, bootstrap and join requests.
 //!
 //! Each request has its own connection, with the usual handshake. The handshake verifies only the
 //! cluster secret, because the node may not have an id yet.
@@ -17,20 +17,31 @@ use super::codec::messages::{Kind, MessageError, decode};
 use super::endpoint::PeerEndpoint;
 use super::enrolment_messages::{EnrolReply, EnrolRequest};
 use super::handshake::Handshake;
-use super::limits::{HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX};
+use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX};
 use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
 
-/// Sends a bootstrap or join request to `address`, and waits up to `within` for the reply.
+/// Sends a request to the first IP address of `address` that completes a handshake, and waits up to
+/// `within` for the reply. Also returns the node that replied.
 pub(crate) async fn ask(
     endpoint: &PeerEndpoint,
     address: &str,
     request: &EnrolRequest,
     within: Duration,
-) -> Result<EnrolReply, ConnectionError> {
+) -> Result<(Contact, EnrolReply), ConnectionError> {
     let limit = endpoint.config.handshake.min(within);
-    let (mut reader, mut writer, _) = dial(endpoint, address, 0, Purpose::Enrol, limit).await?;
+    let (mut reader, mut writer, peer) = dial(endpoint, address, 0, Purpose::Enrol, limit).await?;
+    Ok((peer, call(&mut reader, &mut writer, request, within).await?))
+}
+
+/// Sends a request on an authenticated connection, and waits up to `within` for the reply.
+pub(super) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    reader: &mut FrameReader<R>,
+    writer: &mut W,
+    request: &EnrolRequest,
+    within: Duration,
+) -> Result<EnrolReply, ConnectionError> {
     let question = async {
         let failed = ConnectionError::Write;
         writer
@@ -86,12 +97,12 @@ pub(super) enum AnswerError {
     Message(#[from] MessageError),
 }
 
-/// Answers bootstrap requests by calling `reply`, until `is_done` returns `true`. Rejects all other
+/// Answers enrolment requests by calling `reply`, until `is_done` returns `true`. Rejects all other
 /// connections. Used while this node belongs to no cluster.
 pub(crate) async fn serve_questions(
     endpoint: &PeerEndpoint,
     listener: &mut dyn Listen,
-    reply: impl Fn(&Contact, EnrolRequest) -> EnrolReply,
+    reply: impl Fn(EnrolRequest) -> EnrolReply,
     is_done: impl Fn() -> bool,
 ) {
     /// The pause after a failed accept, which usually means that no file descriptors are left.
@@ -125,13 +136,13 @@ pub(crate) async fn serve_questions(
 async fn serve_question(
     endpoint: &PeerEndpoint,
     stream: PeerStream,
-    reply: &impl Fn(&Contact, EnrolRequest) -> EnrolReply,
+    reply: &impl Fn(EnrolRequest) -> EnrolReply,
 ) -> Result<(), ConnectionError> {
     let wrapped = endpoint.wrap.wrap(stream, Side::Acceptor).await;
     let (stream, session) = wrapped.map_err(ConnectionError::Connect)?;
     let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader, HANDSHAKE_FRAME_BYTES_MAX);
-    let (contact, _) = Handshake {
+    Handshake {
         endpoint,
         session,
         reader: &mut reader,
@@ -139,9 +150,8 @@ async fn serve_question(
     }
     .accept()
     .await?;
-    let answered = answer(&mut reader, &mut writer, async |request| {
-        reply(&contact, request)
-    });
+    reader.allow(FRAME_BYTES_MAX);
+    let answered = answer(&mut reader, &mut writer, async |request| reply(request));
     answered.await.map_err(|error| match error {
         AnswerError::Frame(error) => error.into(),
         AnswerError::Message(error) => error.into(),

@@ -1,13 +1,14 @@
-//! Bootstrap and join messages: see [`super::enrolment`].
+//! Survey, bootstrap and join messages: see [`super::enrolment`].
 
 use evermind_lock::command::NodeId;
 use evermind_lock::member::Role;
-use evermind_storage::data_dir::ClusterId;
+use evermind_lock::names::NodeName;
+use evermind_storage::data_dir::{BootstrapPlan, ClusterId};
 use serde::{Deserialize, Serialize};
 
 use super::auth::join_token::{JoinToken, Replaces};
 
-/// A bootstrap or join request.
+/// A survey, bootstrap or join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnrolRequest {
     /// The bootstrapping node proposes a cluster id to an initial member.
@@ -17,7 +18,8 @@ pub enum EnrolRequest {
         /// The id of the receiving node.
         node: NodeId,
     },
-    /// Makes the receiver a member, once all initial members have accepted the cluster id.
+    /// Makes the receiver a member, once all initial members have accepted the cluster id. Only
+    /// release 0.1.0 sends it: see [`EnrolRequest::Commit`].
     Bootstrap {
         /// The random cluster id.
         cluster: ClusterId,
@@ -40,6 +42,17 @@ pub enum EnrolRequest {
         /// The member to replace. A separate field, because serialising `token` omits this value.
         replaces: Replaces,
     },
+    /// Requests the receiver's [`Survey`]. Release 0.1.0 cannot decode this or any later request.
+    Survey,
+    /// Makes the receiver a member, once all initial members have accepted the cluster id.
+    Commit(BootstrapPlan),
+    /// An empty node requests to join under a name that the cluster has admitted.
+    JoinByName {
+        /// The cluster that the node expects.
+        cluster: ClusterId,
+        /// The name of the node.
+        name: NodeName,
+    },
 }
 
 /// The reply to an [`EnrolRequest`].
@@ -49,7 +62,8 @@ pub enum EnrolReply {
     Accepted,
     /// The request is permanently rejected, for the given reason. The sender must not retry.
     Refused(String),
-    /// The node rejects the proposed cluster id, because it has already accepted a lower one.
+    /// The node rejects the proposed cluster id, because it has already accepted a lower one. Only
+    /// release 0.1.0 sends it.
     Outbid,
     /// The join succeeded: the requesting node is now a member.
     Joined {
@@ -62,4 +76,34 @@ pub enum EnrolReply {
     },
     /// A temporary failure, such as no leader. The sender should retry.
     NotNow(String),
+    /// The reply to [`EnrolRequest::Survey`].
+    Survey(Survey),
+}
+
+/// A node's description of itself and its cluster. It comes from local state, which may be stale.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    /// The name of the node; `None` if it runs release 0.1.0.
+    pub name: Option<NodeName>,
+    /// The node's cluster; `None` if its data directory is empty.
+    pub cluster: Option<ClusterId>,
+    /// The first fencing token of the cluster; 0 if none is recorded.
+    pub first_token: u64,
+    /// The names that the cluster has admitted.
+    pub admitted: Vec<NodeName>,
+    /// The members of the cluster.
+    pub members: Vec<SurveyedMember>,
+    /// The node's wall clock, in ms since 1970.
+    pub wall_ms: u64,
+}
+
+/// A member in a [`Survey`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurveyedMember {
+    /// The node id.
+    pub node: NodeId,
+    /// The recorded name, if any.
+    pub name: Option<NodeName>,
+    /// The recorded peer address, `host:port`; may be empty.
+    pub peer: String,
 }

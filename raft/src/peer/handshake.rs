@@ -109,8 +109,11 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             _ => return Err(unexpected()),
         };
         ours.check(&theirs).map_err(HandshakeError::Refused)?;
-        self.check_certificate(&theirs)
-            .map_err(HandshakeError::Refused)?;
+        // A node that is asked whatever its id may belong to another cluster, or to none.
+        if to != 0 {
+            self.check_certificate(&theirs)
+                .map_err(HandshakeError::Refused)?;
+        }
 
         // 3. Prove the secret.
         let transcript = self.transcript(dialer, acceptor);
@@ -167,7 +170,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             }
             return self.refuse(reason).await;
         }
-        if let Err(reason) = self.check_certificate(&theirs) {
+        // No enrolment request relies on the sender's id.
+        if purpose != Purpose::Enrol
+            && let Err(reason) = self.check_certificate(&theirs)
+        {
             return self.refuse(reason).await;
         }
         let acceptor = self.send(&HandshakeMessage::Hello(Box::new(ours))).await?;
@@ -228,14 +234,14 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     }
 
     /// Fails if the connection uses TLS and the peer's certificate is not valid for its node id.
-    /// Skips the check for a joining node, which has no id yet.
     fn check_certificate(&self, theirs: &Hello) -> Result<(), PeerRejection> {
-        match &self.session {
-            Some(session) if theirs.node != 0 && !(session.is_node)(theirs.node) => {
-                Err(PeerRejection::WrongCertificate)
-            }
-            _ => Ok(()),
-        }
+        let is_valid = self.session.as_ref().is_none_or(|session| {
+            let known = self.endpoint.admission.known_as(theirs.node);
+            (session.certificate).is_valid_for(theirs.node, &known, &theirs.info.peer)
+        });
+        is_valid
+            .then_some(())
+            .ok_or(PeerRejection::WrongCertificate)
     }
 
     fn complete(
@@ -247,7 +253,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             return Err(HandshakeError::Refused(reason));
         }
         let is_member = theirs.purpose != Purpose::Enrol;
-        let contact = theirs.into_contact();
+        let contact = Contact {
+            certificate: (self.session.as_ref()).map(|session| session.certificate.clone()),
+            ..theirs.into_contact()
+        };
         if is_member {
             self.endpoint.admission.on_contact(&contact);
         }

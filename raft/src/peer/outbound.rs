@@ -19,6 +19,6 @@ pub use self::snapshot::SnapshotSource;
 pub(super) use self::append::AppendError;
 pub(super) use self::client::Peer;
 pub(super) use self::control::CallError;
-pub(super) use self::dial::dial;
+pub(super) use self::dial::{authenticate, dial};
 pub(crate) use self::error::ConnectionError;
 pub(super) use self::snapshot::{SendError, send};

@@ -9,6 +9,8 @@ use openraft::base::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::auth::certificate::CertificateNames;
+
 /// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -87,8 +89,8 @@ pub enum Side {
 pub struct SecureSession {
     /// The TLS channel binding: a secret value unique to this session (RFC 8446, section 7.5).
     pub binding: [u8; 32],
-    /// Returns `true` if the peer's certificate is valid for the given node id.
-    pub is_node: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
+    /// The names in the peer's certificate. TLS verifies its chain, and the handshake its names.
+    pub certificate: CertificateNames,
 }
 
 /// A stream, and its TLS session if it has one.
@@ -99,9 +101,9 @@ pub trait Wrap: Send + Sync + 'static {
     /// Wraps a new stream, for example in TLS. Fails on an I/O error or a rejected certificate.
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>>;
 
-    /// Returns `true` if this node's certificate is valid for `node`.
-    fn is_own(&self, _node: NodeId) -> bool {
-        true
+    /// Returns the names in this node's current certificate; `None` without TLS.
+    fn certificate(&self) -> Option<CertificateNames> {
+        None
     }
 }
 

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use evermind_lock::command::{Action, Command, KeyHash, MemberReport, NodeId};
+use evermind_lock::command::{
+    Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
+};
 use evermind_lock::member::Member;
 use evermind_lock::names::IdentityId;
 use evermind_lock::table::LockTable;
+use evermind_storage::data_dir::BootstrapPlan;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::in_progress::InProgress;
 use super::leader_hint::LeaderHint;
@@ -36,6 +39,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The operator's settings that the first leader records for the whole cluster.
 pub(crate) struct Bootstrap {
+    /// The plan of the bootstrap; `None` unless this node is an initial member. A bootstrap that
+    /// release 0.1.0 coordinated has none.
+    pub(crate) plan: Option<BootstrapPlan>,
     pub(crate) global_prefix: String,
     pub(crate) api_key: Option<(KeyHash, IdentityId)>,
     pub(crate) report: MemberReport,
@@ -215,9 +221,36 @@ impl LeaderTasks {
         propose(&self.state, &self.raft, term, command, on_result).await
     }
 
+    /// Proposes the plan of the bootstrap, unless it is applied. Returns `true` if it is applied, or
+    /// there is none. Nothing else may be proposed before: an API key would allow grants that ignore
+    /// the first token and the hold-off.
+    async fn initialize(&self, term: u64) -> bool {
+        let is_applied = || (self.state.table).read(|table| table.global_prefix().is_some());
+        let Some(plan) = self.bootstrap.plan.as_ref().filter(|_| !is_applied()) else {
+            return true;
+        };
+        let members = plan.members.iter().map(|member| {
+            let (name, peer) = (member.name.clone(), member.peer.clone());
+            (member.node, InitialMember { name, peer })
+        });
+        let action = Action::Initialize(Initialize {
+            global_prefix: plan.global_prefix.clone(),
+            members: members.collect(),
+            first_token: plan.first_token,
+            hold_off_ms: plan.hold_off_ms,
+        });
+        let (finished, receiver) = oneshot::channel::<()>();
+        self.propose(term, action, move || drop(finished)).await;
+        let _ = timeout(READ_EVERY, receiver).await;
+        is_applied()
+    }
+
     /// Proposes commands that record the cluster settings and member details, if they are missing
     /// or outdated in the replicated state.
     async fn record(&self, term: u64) {
+        if !self.initialize(term).await {
+            return;
+        }
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());
         let initial_members = {

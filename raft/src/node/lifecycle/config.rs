@@ -5,27 +5,40 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::node::membership::enrolment::waiting::Waiting;
 use crate::node::time::clock::{Clocks, SystemClocks};
 use crate::peer::{Connect, JoinToken, Listen, PeerConfig, Secret, Tcp, Wrap};
 use evermind_lock::command::{KeyHash, NodeId};
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
 use evermind_storage::blocking::BlockingExecutor;
 use evermind_storage::data_dir::{DataDirError, REPLACE_OR_RESTORE};
 use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogOpenError, LogOptions};
+use evermind_storage::restore::RestoreError;
 use evermind_storage::state_machine::{StateOpenError, TableEngine};
 
 /// Prefix of the refusal sent to a joining node whose address belongs to an existing member. The
 /// joining node recognises the refusal by this text.
 pub(crate) const ADDRESS_IN_USE: &str = "address_in_use";
 
+/// The refusal of a bootstrap by a node that has a cluster. The coordinator recognises this text.
+pub(crate) const HAS_CLUSTER: &str = "it already belongs to a cluster";
+
 /// The configuration of a node.
 pub struct NodeConfig {
+    /// The name of this node. Must match the name stored in a data directory that has data.
+    pub name: NodeName,
+    /// The peer addresses (`host:port`) at which this node looks for its cluster, at every start.
+    /// Without seeds, an empty node needs `initial_cluster` or `join`.
+    pub seeds: Vec<String>,
+    /// Reports why an empty node waits, and passes it bootstrap requests.
+    pub waiting: Waiting,
     /// The id (1 or greater) of this node in `initial_cluster`; `None` for a joining node, which is
-    /// assigned an id. Must match the id stored in the data directory at every later start.
+    /// assigned an id. Must match the id stored in the data directory at every later start, unless
+    /// there are `seeds`.
     pub node_id: Option<NodeId>,
     /// Directory for the log, checkpoint and snapshots. Created if missing.
     pub data_dir: PathBuf,
@@ -69,10 +82,11 @@ pub struct NodeConfig {
 /// Settings for joining a running cluster.
 #[derive(Debug, Clone)]
 pub struct JoinConfig {
-    /// The peer addresses (`host:port`) of some members. One of them must be up.
+    /// The peer addresses (`host:port`) of some members. One of them must be up for the join. Later
+    /// they serve to find members that have moved.
     pub members: Vec<String>,
-    /// The join token that authorises this node.
-    pub token: JoinToken,
+    /// The join token that authorises this node. Needed only while the data directory is empty.
+    pub token: Option<JoinToken>,
     /// The role that the node requests: voter or learner.
     pub role: Role,
 }
@@ -128,6 +142,9 @@ pub struct Timing {
     /// progress on a node. If commits are slow, higher limits are needed to reach the same
     /// throughput.
     pub lane_scale: usize,
+    /// Delay before a single-node cluster bootstraps. If this node belonged to a cluster and lost
+    /// its disk, its former peers can connect during the delay, which prevents the bootstrap.
+    pub listen_alone: Duration,
     /// Timeouts of peer connections.
     pub peers: &'static PeerConfig,
 }
@@ -145,6 +162,7 @@ impl Timing {
         silence: Duration::from_millis(1_500),
         dead: Duration::from_millis(1_600),
         lane_scale: 1,
+        listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::LAN,
     };
 
@@ -160,6 +178,7 @@ impl Timing {
         silence: Duration::from_secs(5),
         dead: Duration::from_millis(5_500),
         lane_scale: 8,
+        listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::WAN,
     };
 
@@ -230,7 +249,7 @@ pub enum StartError {
     #[error("--found is still set, but other nodes have joined this node's cluster")]
     StillBootstraps,
     /// The data directory is empty, and no cluster is configured.
-    #[error("the data directory is empty, and neither --initial-cluster nor --join is set")]
+    #[error("the data directory is empty, and neither seeds, --initial-cluster nor --join is set")]
     NoCluster,
     /// An initial member refused the bootstrap.
     #[error("the cluster was not bootstrapped, because node {node} refused: {why}")]
@@ -260,6 +279,12 @@ pub enum StartError {
         /// The id of this node.
         node: NodeId,
     },
+    /// The TLS certificate does not cover the node's name, so peers would reject it.
+    #[error("this node is named {0}, but its TLS certificate does not cover that name")]
+    NameNotCovered(NodeName),
+    /// The backup of a bootstrap could not be written.
+    #[error("cannot restore the backup")]
+    Restore(#[from] RestoreError),
     /// This binary does not support the cluster version.
     #[error("the cluster version is {0}, but this binary supports versions up to {LEVEL_MAX}")]
     TooOld(u8),
@@ -294,6 +319,7 @@ impl StartError {
                     | DataDirError::Unwritable { .. }
             ) | Self::Log(LogOpenError::Io(_))
                 | Self::StateMachine(StateOpenError::Io { .. } | StateOpenError::Table { .. })
+                | Self::Restore(_)
                 | Self::Consensus(_)
         )
     }
@@ -307,8 +333,7 @@ impl StartError {
                     .to_owned(),
             ),
             Self::NoCluster => Some(
-                "for a new cluster, set --node-id and --initial-cluster; to join one, set --join and \
-                 --join-token-file"
+                "start the node with the file that `evermind init` writes: --config node.toml"
                     .to_owned(),
             ),
             Self::StillBootstraps => Some(
@@ -333,6 +358,12 @@ impl StartError {
                 "`evermind tls sign --node {node}=HOST` issues the right certificate; then start the node again, with the same data \
                  directory"
             )),
+            Self::NameNotCovered(name) => Some(format!(
+                "issue a certificate for {name}; then start the node again, with the same data directory"
+            )),
+            Self::Restore(_) => Some(
+                "no cluster was created; fix the error, start the node again, and repeat the bootstrap".to_owned(),
+            ),
             Self::TooOld(_) => Some("start the node with a newer version of the binary".to_owned()),
             Self::DataDir(error) => error.hint(),
             Self::LogMissing { .. } => Some(REPLACE_OR_RESTORE.to_owned()),

@@ -2,19 +2,28 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
-use evermind_storage::data_dir::{DataDir, DataDirError, REPLACE_OR_RESTORE};
+use evermind_storage::blocking::{BlockingExecutor, offload};
+use evermind_storage::data_dir::{
+    DataDir, DataDirError, JOIN_THE_NEWER_CLUSTER, Mark, REPLACE_OR_RESTORE,
+};
+use evermind_storage::disk::Disk;
 use evermind_storage::log::{LogFailure, LogStore};
 use evermind_storage::state_machine::{CheckpointTask, TableError};
 use evermind_storage::types::TypeConfig;
 use openraft::errors::Fatal;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::peer::PeerServer;
+
+/// Time that a stopping node waits for its disk to store a [`Mark`].
+const MARK_WITHIN: Duration = Duration::from_secs(5);
 
 /// A fatal error that stops a running node.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -46,6 +55,18 @@ pub enum StopReason {
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
+    /// The node was removed from the cluster, and has marked its data directory. At the next start
+    /// it sets its data aside, and waits until its name is admitted again.
+    #[error("this node was removed from the cluster, and restarts with an empty data directory")]
+    SetAside,
+    /// A newer cluster has admitted this node's name, as after a recovery or a restore.
+    #[error(
+        "this node's cluster is superseded: {by} belongs to a newer cluster, which has admitted this node's name"
+    )]
+    Superseded {
+        /// The peer address of a node of the newer cluster.
+        by: String,
+    },
     /// The data directory is an outdated copy or a clone: a peer has seen a later state of this
     /// node, or is connected to another running node with the same id.
     #[error(
@@ -67,8 +88,16 @@ impl StopReason {
     pub fn needs_operator(&self) -> bool {
         matches!(
             self,
-            Self::WrongDataDir { .. } | Self::Removed | Self::OlderCopy { .. }
+            Self::WrongDataDir { .. }
+                | Self::Removed
+                | Self::OlderCopy { .. }
+                | Self::Superseded { .. }
         )
+    }
+
+    /// Returns `true` if the caller should start the node again at once, in a new process.
+    pub fn restarts(&self) -> bool {
+        matches!(self, Self::SetAside)
     }
 
     /// Returns advice for the operator on how to fix the error, if there is any.
@@ -86,7 +115,8 @@ impl StopReason {
                 "a removed node's id cannot be reused; to add this machine again, join with an empty --data-dir and a new token"
                     .to_owned(),
             ),
-            Self::Consensus(_) => None,
+            Self::Superseded { .. } => Some(JOIN_THE_NEWER_CLUSTER.to_owned()),
+            Self::SetAside | Self::Consensus(_) => None,
         }
     }
 }
@@ -103,7 +133,12 @@ impl Shutdown {
         self.reason.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {
-                tracing::error!(%reason, "stopping the node after a fatal error");
+                // An operator has asked for a removal.
+                if matches!(reason, StopReason::Removed) {
+                    tracing::info!(%reason, "stopping the node");
+                } else {
+                    tracing::error!(%reason, "stopping the node after a fatal error");
+                }
                 *first = Some(reason);
             }
             is_first
@@ -155,11 +190,37 @@ pub(crate) struct Resources {
     pub(crate) background: BackgroundTasks,
     pub(crate) checkpoints: SharedCheckpoints,
     pub(crate) log: LogStore,
+    pub(crate) disk: Arc<dyn Disk>,
+    /// True if the node has seeds, and so can join again after a removal.
+    pub(crate) rejoins: bool,
     /// Keeps the data directory locked until everything else is closed.
-    pub(crate) _dir: DataDir,
+    pub(crate) dir: DataDir,
 }
 
 impl Resources {
+    /// Marks the data directory if `reason` affects the next start. Returns the reason to report.
+    pub(crate) async fn mark(
+        &self,
+        executor: &dyn BlockingExecutor,
+        reason: StopReason,
+    ) -> StopReason {
+        let mark = match reason {
+            StopReason::Removed if self.rejoins => Mark::Removed,
+            StopReason::Superseded { .. } => Mark::Superseded,
+            _ => return reason,
+        };
+        let (disk, path) = (Arc::clone(&self.disk), self.dir.path().to_owned());
+        let written = offload(executor, "mark", move || mark.write(&*disk, &path));
+        let error = match timeout(MARK_WITHIN, written).await {
+            Ok(Ok(())) if mark == Mark::Removed => return StopReason::SetAside,
+            Ok(Ok(())) => return reason,
+            Ok(Err(error)) => with_cause(&error),
+            Err(_) => "the disk is stalled".to_owned(),
+        };
+        tracing::error!(?mark, error, "cannot mark the data directory");
+        reason
+    }
+
     pub(crate) async fn close(&self) {
         drop(self.server.lock().take());
         self.background.end.cancel();

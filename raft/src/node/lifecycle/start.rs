@@ -1,33 +1,27 @@
 //! Starts a node: opens its data directory, then connects its parts.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use evermind_lock::command::{MemberReport, NodeId};
-use evermind_lock::level::LEVEL_MAX;
-use evermind_lock::member::NodeInfo;
-use evermind_storage::data_dir::{ClusterId, DataDir, DirLock, Enrolment};
-use evermind_storage::disk::Disk;
-use evermind_storage::entry::LogIdRecord;
+use evermind_storage::data_dir::{DataDir, DirLock, Enrolment};
 use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::{CheckpointTask, Checkpointer, SnapshotStore};
-use openraft::base::BoxFuture;
 use parking_lot::Mutex;
 
 use super::config::{Environment, NodeConfig, StartError, Timing};
+use super::identity::{check_certificate, enrol, first_addresses, identity, in_environment, info};
 use super::shutdown::{BackgroundTasks, Resources, SharedCheckpoints, StopReason};
-use super::storage::Storage;
+use super::storage::{Storage, open_dir};
 use crate::node::consensus::{self, Raft, initialize};
 use crate::node::leader::elections;
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
 use crate::node::leader::leadership;
-use crate::node::membership::admission::{NoMembers, PeerAdmission};
-use crate::node::membership::enrolment::Newcomer;
+use crate::node::membership::admission::PeerAdmission;
 use crate::node::membership::history_store::HistoryStore;
-use crate::node::membership::members;
+use crate::node::membership::seeds::Seeds;
+use crate::node::membership::{members, own_name};
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
@@ -35,9 +29,7 @@ use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::lanes::Lanes;
 use crate::node::writes::proposer;
 use crate::node::{Inner, Node, tasks};
-use crate::peer::{
-    self, AddressBook, Connect, Listen, PeerClient, PeerEndpoint, PeerNetworkFactory, PeerStream,
-};
+use crate::peer::{self, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
 
 impl Node {
     /// Starts a node on this machine's disk and clocks. Blocks the calling thread while the log and
@@ -69,18 +61,26 @@ impl Node {
         timing: Timing,
         lock: Option<DirLock>,
     ) -> Result<Node, StartError> {
-        // 1. Open the storage. Nothing is applied before consensus runs.
-        let storage = Storage::open(&config, &environment, lock)?;
-        let mut dir = storage.dir;
+        // 1. Wait until the node belongs to a cluster.
+        let mut dir = open_dir(&config, &environment, lock)?;
+        let joined = enrol(&mut config, &mut dir, &environment, timing).await?;
+        let own = Arc::new(dir.member_named(&*environment.disk, &config.name)?);
+        config.waiting.end(own.cluster);
 
-        // 2. Wait until the node belongs to a cluster.
-        let addresses = enrol(&mut config, &mut dir, &environment, timing, storage.has_log).await?;
+        // 2. Open the storage. Nothing is applied before consensus runs.
+        let storage = Storage::open(&config, &environment, dir)?;
+        let mut dir = storage.dir;
         let id = dir.node();
         let table = storage.state_machine.handle();
+        let recorded = table.read(|table| table.member_name(id).cloned());
+        check_certificate(&config, id, recorded)?;
+        let addresses = first_addresses(&config, &dir, joined);
         let clocks = Arc::clone(&environment.clocks);
         let (state, queue) =
             NodeState::new(id, dir.incarnation(), clocks, table, addresses.clone());
         state.statistics.expect_failover(timing.failover);
+        let planned = own.plan.iter().flat_map(|plan| &plan.members);
+        (state.peers).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
@@ -88,6 +88,7 @@ impl Node {
         let admission = PeerAdmission {
             state: Arc::clone(&state),
             histories: Arc::clone(&histories),
+            configured: config.initial_cluster.keys().copied().collect(),
         };
         let identity = identity(&config, &dir, storage.last);
         let mut endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
@@ -110,20 +111,23 @@ impl Node {
             snapshots: Arc::clone(&snapshots),
             endpoint: Arc::clone(&endpoint),
             histories: Arc::clone(&histories),
+            own: Arc::clone(&own),
         });
         let bootstrap = bootstrap(&config, &dir);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
         let server = peer::serve(endpoint, config.peer_listener, handler);
+        let rejoins = !config.seeds.is_empty();
+        let seeds = Seeds {
+            state: Arc::clone(&state),
+            peers: peers.clone(),
+            own,
+            seeds: config.seeds,
+            join: config.join.map(|join| join.members).unwrap_or_default(),
+        };
+        seeds.check_at_start(&*environment.disk, dir.path()).await?;
         raft.run();
-        let initial_members = config.initial_cluster.keys().copied().collect();
-        finish_bootstrap(
-            &raft,
-            &storage.log,
-            initial_members,
-            &mut dir,
-            &*environment.disk,
-        )
-        .await?;
+        let configured = config.initial_cluster.into_keys().collect();
+        finish_bootstrap(&raft, &storage.log, configured, &mut dir, &environment).await?;
 
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
@@ -132,6 +136,9 @@ impl Node {
         let is_caught_up = Arc::new(AtomicBool::new(false));
         start_cluster_tasks(&background, shared(), terms);
         start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
+        background.spawn(seeds.run());
+        let endpoint = Arc::clone(peers.endpoint());
+        background.spawn(own_name::run(Arc::clone(&state), endpoint, config.name));
         let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
         background.spawn(proposer);
         let leader_tasks =
@@ -170,23 +177,28 @@ impl Node {
                     background,
                     checkpoints,
                     log: storage.log,
-                    _dir: dir,
+                    disk: environment.disk,
+                    rejoins,
+                    dir,
                 },
             }),
         })
     }
 }
 
+/// Writes the first log entry, if this node coordinates a bootstrap. `configured` are the initial
+/// members of a bootstrap that release 0.1.0 began, which has no plan.
 async fn finish_bootstrap(
     raft: &Raft,
     log: &LogStore,
-    initial_members: BTreeSet<NodeId>,
+    configured: BTreeSet<NodeId>,
     dir: &mut DataDir,
-    disk: &dyn Disk,
+    environment: &Environment,
 ) -> Result<(), StartError> {
     if let Enrolment::Bootstrapping(cluster) = dir.enrolment() {
-        initialize(raft, log, initial_members).await?;
-        dir.enrol(disk, dir.node(), Enrolment::Member(cluster))?;
+        let planned = (dir.plan()).map(|plan| plan.members.iter().map(|m| m.node).collect());
+        initialize(raft, log, planned.unwrap_or(configured)).await?;
+        dir.enrol(&*environment.disk, dir.node(), Enrolment::Member(cluster))?;
     }
     Ok(())
 }
@@ -195,22 +207,13 @@ async fn finish_bootstrap(
 fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     Bootstrap {
         global_prefix: config.global_prefix.clone(),
+        plan: dir.plan().cloned(),
         api_key: config.bootstrap_key.clone(),
         report: MemberReport {
             node: dir.node(),
             disk: dir.disk_id(),
             info: info(config),
         },
-    }
-}
-
-fn info(config: &NodeConfig) -> NodeInfo {
-    NodeInfo {
-        http: config.advertise_http.clone(),
-        peer: config.advertise_peer.clone(),
-        region: config.region.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        level: LEVEL_MAX,
     }
 }
 
@@ -288,116 +291,4 @@ fn start_checkpoints(
     };
     let checkpoints = CheckpointTask::start(checkpointer, &*environment.executor, failed);
     Arc::new(Mutex::new(Some(checkpoints)))
-}
-
-/// Fails if the TLS certificate was not issued for `node`. Skips id 0 (not assigned yet).
-fn check_certificate(config: &NodeConfig, node: NodeId) -> Result<(), StartError> {
-    if node == 0 || config.peer_security.is_own(node) {
-        return Ok(());
-    }
-    Err(StartError::WrongCertificate { node })
-}
-
-/// Waits until the node belongs to a cluster. Returns the known addresses of the other members.
-async fn enrol(
-    config: &mut NodeConfig,
-    dir: &mut DataDir,
-    environment: &Environment,
-    timing: Timing,
-    has_log: bool,
-) -> Result<AddressBook, StartError> {
-    check_certificate(config, config.node_id.unwrap_or(dir.node()))?;
-    let joined = join_or_bootstrap(config, dir, environment, timing, has_log).await?;
-    check_certificate(config, dir.node())?;
-    let mut known = config.initial_cluster.clone();
-    known.remove(&dir.node());
-    known.extend(joined);
-    Ok(AddressBook::new(known))
-}
-
-/// Joins or bootstraps a cluster if necessary. Returns the peer addresses learned from a member.
-async fn join_or_bootstrap(
-    config: &mut NodeConfig,
-    dir: &mut DataDir,
-    environment: &Environment,
-    timing: Timing,
-    has_log: bool,
-) -> Result<BTreeMap<NodeId, String>, StartError> {
-    let is_enrolled = match dir.enrolment() {
-        Enrolment::Member(_) => true,
-        // It has written the first entry already.
-        Enrolment::Bootstrapping(_) => has_log,
-        Enrolment::None | Enrolment::Proposed(_) => false,
-    };
-    if is_enrolled {
-        return Ok(BTreeMap::new());
-    }
-    if config.join.is_none() {
-        let members = &config.initial_cluster;
-        match config.node_id {
-            Some(0) => return Err(StartError::NodeId),
-            Some(node) if members.contains_key(&node) => {}
-            Some(node) if !members.is_empty() => {
-                let members = members.keys().copied().collect();
-                return Err(StartError::NotAMember { node, members });
-            }
-            _ => return Err(StartError::NoCluster),
-        }
-    }
-    let mut new_cluster = ClusterId::default();
-    (environment.random)(&mut new_cluster);
-    let mut listener = std::mem::replace(&mut config.peer_listener, Box::new(NoListener));
-    let identity = identity(config, dir, None);
-    let nobody = Arc::<NoMembers>::default();
-    let endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody.clone());
-    let endpoint = in_environment(endpoint, config, environment, timing);
-    let newcomer = Newcomer {
-        me: config.node_id.unwrap_or_default(),
-        initial_members: &config.initial_cluster,
-        bootstraps: config.bootstraps,
-        join: config.join.as_ref(),
-        endpoint: &endpoint,
-        nobody: &nobody,
-        disk: &*environment.disk,
-        dir: Mutex::new(dir),
-        failure: Mutex::default(),
-    };
-    let enrolled = newcomer.enrol(&mut *listener, new_cluster).await;
-    config.peer_listener = listener;
-    enrolled
-}
-
-/// A placeholder for `NodeConfig::peer_listener` while a join or bootstrap uses the real listener.
-struct NoListener;
-
-impl Listen for NoListener {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<(PeerStream, SocketAddr)>> {
-        Box::pin(std::future::pending())
-    }
-}
-
-/// Returns the details that this node sends in peer handshakes. `last` is its last log entry.
-fn identity(config: &NodeConfig, dir: &DataDir, last: Option<LogIdRecord>) -> peer::Identity {
-    peer::Identity {
-        cluster: dir.enrolment().settled(),
-        node: dir.node(),
-        history: dir.history(last),
-        info: info(config),
-        secret: config.cluster_secret.clone(),
-    }
-}
-
-fn in_environment(
-    mut endpoint: PeerEndpoint,
-    config: &NodeConfig,
-    environment: &Environment,
-    timing: Timing,
-) -> PeerEndpoint {
-    endpoint.config = timing.peers.clone();
-    endpoint.connector = Arc::clone(&environment.connector);
-    endpoint.wrap = Arc::clone(&config.peer_security);
-    endpoint.leader_preference = config.leader_preference;
-    let random = Arc::clone(&environment.random);
-    endpoint.nonces = Arc::new(move |nonce| random(nonce));
-    endpoint
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::Event;
-use evermind_storage::data_dir::{DataDir, DirLock};
+use evermind_storage::data_dir::{DataDir, DirLock, Mark, SET_ASIDE_DIR};
 use evermind_storage::disk::Disk;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::LogStore;
@@ -46,8 +46,6 @@ impl Observer for LateObserver {
 
 pub(crate) struct Storage {
     pub(crate) dir: DataDir,
-    /// True if the node has a log entry or has voted.
-    pub(crate) has_log: bool,
     /// The newest entry in the log or a snapshot.
     pub(crate) last: Option<LogIdRecord>,
     pub(crate) histories: Arc<HistoryStore>,
@@ -57,27 +55,41 @@ pub(crate) struct Storage {
     pub(crate) observer: Arc<LateObserver>,
 }
 
+/// Opens the data directory, after acting on its markers. Blocks.
+pub(crate) fn open_dir(
+    config: &NodeConfig,
+    environment: &Environment,
+    lock: Option<DirLock>,
+) -> Result<DataDir, StartError> {
+    let (disk, path) = (&*environment.disk, &config.data_dir);
+    let discard_checkpoint = || {
+        let aside = environment.tables.set_aside(&DataDir::table_dir(path));
+        aside.map(drop)
+    };
+    if Mark::apply_all(disk, path, discard_checkpoint)? {
+        tracing::info!(
+            to = %path.join(SET_ASIDE_DIR).display(),
+            "this node was removed from its cluster: set its data aside"
+        );
+    }
+    let random = || {
+        let mut bytes = [0; 16];
+        (environment.random)(&mut bytes);
+        u128::from_le_bytes(bytes)
+    };
+    let (new_disk, start) = (random(), random());
+    // A node with seeds gets a new id whenever it joins again.
+    let node = config.node_id.filter(|_| config.seeds.is_empty());
+    Ok(DataDir::open(disk, path, node, new_disk, start, lock)?)
+}
+
 impl Storage {
-    /// Opens the data directory, the log and the state machine. Blocks while they are read.
+    /// Opens the log and the state machine of a member. Blocks while they are read.
     pub(crate) fn open(
         config: &NodeConfig,
         environment: &Environment,
-        lock: Option<DirLock>,
+        mut dir: DataDir,
     ) -> Result<Storage, StartError> {
-        let random = || {
-            let mut bytes = [0; 16];
-            (environment.random)(&mut bytes);
-            u128::from_le_bytes(bytes)
-        };
-        let (new_disk, start) = (random(), random());
-        let mut dir = DataDir::open(
-            &*environment.disk,
-            &config.data_dir,
-            config.node_id,
-            new_disk,
-            start,
-            lock,
-        )?;
         if !dir.is_fresh() && !has_segments(&*environment.disk, &dir.log()) {
             return Err(StartError::LogMissing { path: dir.log() });
         }
@@ -88,7 +100,6 @@ impl Storage {
             environment.log,
         )?;
         let recovered = log.recovered();
-        let has_log = recovered.last.is_some() || recovered.voted;
         let observer = Arc::new(LateObserver::default());
         let (state_machine, checkpointer) = StateMachine::open(StateMachineOptions {
             disk: Arc::clone(&environment.disk),
@@ -123,7 +134,6 @@ impl Storage {
         let applied = state_machine.handle().progress().last_applied;
         Ok(Storage {
             dir,
-            has_log,
             last: recovered.last.max(applied).map(Into::into),
             histories: Arc::new(histories),
             log,

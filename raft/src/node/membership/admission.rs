@@ -1,22 +1,30 @@
 //! Admits or rejects peers, and handles rejection by them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DiskHistory, REPLACE_OR_RESTORE};
 use openraft::base::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::history_store::HistoryStore;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
-use crate::peer::{Admission, Contact, PeerRejection};
+use crate::peer::{Admission, Contact, KnownAs, PeerRejection};
+
+/// Time for which a peer's claim on an empty node counts. A running peer dials more often than this.
+const CLAIM_LASTS: Duration = Duration::from_secs(3);
 
 pub(crate) struct PeerAdmission {
     pub(crate) state: Arc<NodeState>,
     pub(crate) histories: Arc<HistoryStore>,
+    /// The ids in `--initial-cluster`.
+    pub(crate) configured: BTreeSet<NodeId>,
 }
 
 impl PeerAdmission {
@@ -70,6 +78,18 @@ impl Admission for PeerAdmission {
         self.histories.earlier_start(peer.node, &peer.history)
     }
 
+    fn known_as(&self, node: NodeId) -> KnownAs {
+        let (name, is_member) = (self.state.table).read(|table| {
+            let name = table.member_name(node).cloned();
+            (name, table.member(node).is_some())
+        });
+        match name.or_else(|| self.state.peers.heard_name(node)) {
+            Some(name) => KnownAs::Named(name),
+            None if is_member || self.configured.contains(&node) => KnownAs::Unnamed,
+            None => KnownAs::Unknown,
+        }
+    }
+
     fn level(&self) -> u8 {
         self.state.table.read(LockTable::level)
     }
@@ -108,6 +128,7 @@ impl Admission for PeerAdmission {
                 .request(StopReason::OlderCopy { peer: node }),
             PeerRejection::Removed => self.state.shutdown.request(StopReason::Removed),
             PeerRejection::WrongCluster => {
+                evermind_lock::mutant!(SetAsideAfterWrongCluster: self.state.shutdown.request(StopReason::Removed));
                 if self.state.log_throttle.allow(node, "wrong cluster") {
                     tracing::warn!(
                         node,
@@ -120,8 +141,8 @@ impl Admission for PeerAdmission {
                 if self.state.log_throttle.allow(node, "not enrolled") {
                     tracing::warn!(
                         node,
-                        "the node at this address has an empty data directory; hint: this is normal while a new cluster starts; if it has lost its disk, start \
-                         it with --join and --join-token-file"
+                        "the node at this address has an empty data directory; hint: this is normal while a new cluster starts; if it has lost its disk, it \
+                         joins by itself if it has seeds, and otherwise needs --join and --join-token-file"
                     );
                 }
             }
@@ -146,13 +167,15 @@ impl Admission for PeerAdmission {
 /// Rejects every peer connection. Used until this node has joined or bootstrapped a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct NoMembers {
-    /// A peer that lists this node as a member of its cluster; 0 if there is none.
-    claimed_by: AtomicU64,
+    /// The last peer that listed this node as a member of its cluster, and when it did.
+    claim: Mutex<Option<(NodeId, Instant)>>,
 }
 
 impl NoMembers {
+    /// Returns a running peer that lists this node as a member of its cluster.
     pub(crate) fn claimed_by(&self) -> Option<NodeId> {
-        Some(self.claimed_by.load(Ordering::Relaxed)).filter(|node| *node > 0)
+        let (by, at) = (*self.claim.lock())?;
+        (at.elapsed() < CLAIM_LASTS).then_some(by)
     }
 }
 
@@ -161,11 +184,15 @@ impl Admission for NoMembers {
         Box::pin(std::future::ready(Err(PeerRejection::NotEnrolled)))
     }
 
+    fn known_as(&self, _: NodeId) -> KnownAs {
+        KnownAs::Unknown
+    }
+
     fn on_contact(&self, _: &Contact) {}
 
     fn on_refused(&self, _: NodeId, _: PeerRejection) {}
 
     fn on_claimed(&self, by: NodeId) {
-        self.claimed_by.store(by, Ordering::Relaxed);
+        *self.claim.lock() = Some((by, Instant::now()));
     }
 }

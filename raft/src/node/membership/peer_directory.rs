@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::{MemberReport, NodeId};
+use evermind_lock::limits::MEMBERS_MAX;
+use evermind_lock::names::NodeName;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -14,6 +16,8 @@ use crate::peer::{AddressBook, Contact};
 pub(crate) struct PeerDirectory {
     addresses: AddressBook,
     contacts: Mutex<BTreeMap<NodeId, Contact>>,
+    /// Names from the bootstrap plan and from surveys, for members that the table lacks so far.
+    names: Mutex<BTreeMap<NodeId, NodeName>>,
     pub(crate) preferences: watch::Sender<Preferences>,
 }
 
@@ -22,12 +26,26 @@ impl PeerDirectory {
         Self {
             addresses,
             contacts: Mutex::default(),
+            names: Mutex::default(),
             preferences: watch::Sender::default(),
         }
     }
 
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         self.addresses.get(node)
+    }
+
+    pub(crate) fn heard_name(&self, node: NodeId) -> Option<NodeName> {
+        self.names.lock().get(&node).cloned()
+    }
+
+    /// Adds names of members. Keeps those of the [`MEMBERS_MAX`] newest ids.
+    pub(crate) fn hear_names(&self, heard: impl Iterator<Item = (NodeId, NodeName)>) {
+        let mut names = self.names.lock();
+        names.extend(heard);
+        while names.len() > MEMBERS_MAX {
+            names.pop_first();
+        }
     }
 
     pub(crate) fn introduce(&self, contact: &Contact) {
@@ -57,6 +75,7 @@ impl PeerDirectory {
 
     pub(crate) fn forget(&self, node: NodeId) {
         self.contacts.lock().remove(&node);
+        self.names.lock().remove(&node);
         self.unprefer(node);
     }
 

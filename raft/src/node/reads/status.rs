@@ -8,8 +8,9 @@ use evermind_lock::command::NodeId;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::api::{ClusterStatus, MemberStatus, Role};
+use crate::api::{ClusterStatus, MemberStatus, Role, WantedRole};
 use crate::node::Node;
+use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::membership::members;
 use crate::peer::ReadIndexError;
 
@@ -24,6 +25,28 @@ impl Node {
     pub fn leader(&self) -> Option<NodeId> {
         let state = &self.inner.state;
         state.leader().heard(state.id)
+    }
+
+    /// Waits until this node is the leader of a Raft term above `term`, and returns that term.
+    pub async fn leads_after(&self, term: u64) -> u64 {
+        let mut leader = self.inner.state.leader.subscribe();
+        loop {
+            match *leader.borrow_and_update() {
+                LeaderHint::Local { term: own } if own > term => return own,
+                _ => {}
+            }
+            leader.changed().await.expect("`self` owns the sender");
+        }
+    }
+
+    /// Returns `true` if this node votes, or is meant to be a learner. Until then, a node that has
+    /// joined adds nothing to the number of failures that the cluster tolerates.
+    pub fn has_role(&self) -> bool {
+        let (state, metrics) = (&self.inner.state, self.inner.raft.server_metrics());
+        let membership = Arc::clone(&metrics.borrow_watched().membership_config);
+        let wanted = (state.table).read(|table| table.member(state.id).map(|own| own.role));
+        let mut voters = membership.membership().voter_ids();
+        wanted == Some(WantedRole::Learner) || voters.any(|voter| voter == state.id)
     }
 
     /// Returns the current Raft term of this node.
@@ -83,6 +106,7 @@ impl Node {
                 let followed = followed.get(&id);
                 MemberStatus {
                     id,
+                    name: table.member_name(id).cloned(),
                     http: info.http,
                     peer: state.peers.address(id).unwrap_or(info.peer),
                     voter: voters.contains(&id),
@@ -105,6 +129,11 @@ impl Node {
                 hold_off_ms,
             )
         });
+        let pending = state.table.read(|table| {
+            let pending = table.pending_names();
+            pending.map(|(name, role)| (name.clone(), role)).collect()
+        });
+        let voter_sets = membership.membership().get_joint_config().iter();
         ClusterStatus {
             id: self.id(),
             role,
@@ -112,6 +141,10 @@ impl Node {
             leader: self.leader(),
             term,
             members,
+            pending,
+            voter_sets: voter_sets
+                .map(|set| set.iter().copied().collect())
+                .collect(),
             applied_index: self.applied_index(),
             global_prefix,
             level,

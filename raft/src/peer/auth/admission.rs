@@ -5,6 +5,7 @@ use evermind_lock::level::LEVEL_MIN;
 use openraft::base::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::certificate::KnownAs;
 use super::identity::Contact;
 
 /// The reason for rejecting a peer. In the messages, "it" is the rejected node.
@@ -49,7 +50,7 @@ pub enum PeerRejection {
     #[error("the rejecting node cannot write to its data directory")]
     NotRecorded,
     /// The peer's certificate was issued for another node.
-    #[error("its certificate does not match its node id")]
+    #[error("its certificate does not match its node id or name")]
     WrongCertificate,
     /// The node runs a development build older than 0.2.0, and the cluster version is 2. Such a
     /// build cannot decode this rejection, so [`PeerRejection::TooOld`] is sent to it instead.
@@ -79,6 +80,12 @@ pub trait Admission: Send + Sync + 'static {
     /// previous process generated at startup. Used to detect a cloned data directory.
     fn earlier_start(&self, _peer: &Contact) -> Option<u128> {
         None
+    }
+
+    /// Returns this node's record of the id `node`, which decides the certificate that a peer with
+    /// that id needs.
+    fn known_as(&self, _node: NodeId) -> KnownAs {
+        KnownAs::Unnamed
     }
 
     /// Called after a completed handshake.

@@ -7,6 +7,8 @@ use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::{ClusterId, DiskHistory};
 
+use super::certificate::CertificateNames;
+
 /// The cluster secret, which authenticates peers. Never printed.
 ///
 /// During rotation a node has two secrets: it authenticates with the first and accepts both.
@@ -66,10 +68,26 @@ pub struct Identity {
 /// An authenticated peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contact {
+    /// The peer's cluster, if it has one. It can differ from this node's only in an enrolment.
+    pub cluster: Option<ClusterId>,
+    /// The names in the peer's certificate; `None` without TLS.
+    pub certificate: Option<CertificateNames>,
     /// The id of the node.
     pub node: NodeId,
     /// The identity and start history of the peer's data directory.
     pub history: DiskHistory,
     /// The peer's addresses, region and version.
     pub info: NodeInfo,
+}
+
+impl Contact {
+    /// Returns `true` if the peer's certificate covers `host`, or the connection has no TLS.
+    pub(crate) fn is_certified_as(&self, host: &str) -> bool {
+        (self.certificate.as_ref()).is_none_or(|certificate| certificate.covers(host))
+    }
+
+    /// Returns `true` if the peer's certificate was issued for node ids.
+    pub(crate) fn is_certified_by_id(&self) -> bool {
+        (self.certificate.as_ref()).is_some_and(|certificate| !certificate.node_ids.is_empty())
+    }
 }

@@ -20,6 +20,8 @@ struct Addresses {
     current: String,
     /// The address in this node's configuration.
     configured: Option<String>,
+    /// The address at which the node last replied to a survey of the seeds.
+    found: Option<String>,
     last_known: LastKnown,
 }
 
@@ -40,6 +42,7 @@ impl AddressBook {
             let addresses = Addresses {
                 current: address.clone(),
                 configured: Some(address),
+                found: None,
                 last_known: LastKnown::default(),
             };
             (node, addresses)
@@ -56,6 +59,14 @@ impl AddressBook {
         if known.current != address {
             known.current = address;
             known.last_known = LastKnown::default();
+        }
+    }
+
+    /// Records another address to try if `node` is unreachable at its current one. Does nothing if
+    /// the node is unknown.
+    pub(crate) fn set_found(&self, node: NodeId, address: String) {
+        if let Some(known) = self.entries.write().get_mut(&node) {
+            known.found = Some(address);
         }
     }
 
@@ -105,8 +116,13 @@ impl AddressBook {
         let Some(known) = self.entries.read().get(&node).cloned() else {
             return Vec::new();
         };
-        let other = known.configured.filter(|other| *other != known.current);
-        std::iter::once(known.current).chain(other).collect()
+        let mut all = vec![known.current];
+        for other in [known.configured, known.found].into_iter().flatten() {
+            if !all.contains(&other) {
+                all.push(other);
+            }
+        }
+        all
     }
 
     /// Returns all nodes with an address.

@@ -11,6 +11,7 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream, duplex, split};
 
 use super::{Handshake, HandshakeMessage};
 use crate::peer::auth::admission::{Admission, PeerRejection};
+use crate::peer::auth::certificate::CertificateNames;
 use crate::peer::auth::identity::{Contact, Identity, Secret};
 use crate::peer::codec::frame::{FrameReader, frame};
 use crate::peer::endpoint::PeerEndpoint;
@@ -109,7 +110,10 @@ async fn complete(
         endpoint: &endpoint,
         session: binding.map(|binding| SecureSession {
             binding,
-            is_node: Box::new(|_| true),
+            certificate: CertificateNames {
+                names: Vec::new(),
+                node_ids: vec![1, 2],
+            },
         }),
         reader: &mut FrameReader::new(reader, HANDSHAKE_FRAME_BYTES_MAX),
         writer: &mut writer,

@@ -87,6 +87,8 @@ impl Hello {
     /// Returns the sender's node id and details. Trust them only after verifying the sender's HMAC.
     pub(crate) fn into_contact(self) -> Contact {
         Contact {
+            cluster: self.cluster,
+            certificate: None,
             node: self.node,
             history: self.history,
             info: self.info,

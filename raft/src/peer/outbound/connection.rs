@@ -91,8 +91,8 @@ pub(super) async fn connect<P: OutboundProtocol>(
     endpoint: &PeerEndpoint,
     node: NodeId,
 ) -> Result<OutboundConnection<P>, ConnectionError> {
-    // Try the advertised address, then the configured address. If all nodes have moved at once,
-    // only the configured addresses are correct.
+    // Try the advertised address, then the configured address, then the one from the seeds. If all
+    // nodes have moved at once, only the last two can be correct.
     let limit = endpoint.config.dial;
     let mut connected = Err(ConnectionError::NoAddress);
     let own = &endpoint.identity.info.peer;

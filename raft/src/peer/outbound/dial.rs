@@ -110,7 +110,7 @@ pub(in crate::peer) async fn dial(
 }
 
 /// Connects to `target`, an `ip:port` of the peer at `address`, and runs the handshake.
-async fn authenticate(
+pub(in crate::peer) async fn authenticate(
     endpoint: &PeerEndpoint,
     address: &str,
     target: &str,

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{OutboundProtocol, connect};
+use crate::peer::auth::certificate::KnownAs;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 use crate::peer::task::Task;
@@ -101,9 +102,14 @@ async fn run<P: OutboundProtocol>(
             Err(error) => error.to_string().into(),
         };
         if started.elapsed() >= START_TOGETHER && endpoint.log_throttle.allow(node, UNREACHABLE) {
-            tracing::warn!(node, %reason, "cannot reach peer");
+            let name = match endpoint.admission.known_as(node) {
+                KnownAs::Named(name) => Some(tracing::field::display(name)),
+                KnownAs::Unnamed | KnownAs::Unknown => None,
+            };
+            tracing::warn!(node, name, %reason, "cannot reach peer");
         }
         state.send_replace(State::Down(reason));
+        endpoint.unreachable.notify_one();
         sleep(pause).await;
         pause = (pause * 2).min(config.redial_max);
     }

@@ -1,0 +1,171 @@
+//! The identity with which a starting node meets its peers, and the enrolment that provides it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use evermind_lock::command::NodeId;
+use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::member::NodeInfo;
+use evermind_lock::names::NodeName;
+use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
+use evermind_storage::entry::LogIdRecord;
+
+use super::config::{Environment, NodeConfig, StartError, Timing};
+use crate::node::membership::admission::NoMembers;
+use crate::node::membership::enrolment;
+use crate::peer::{
+    self, AddressBook, Connect, KnownAs, PeerEndpoint, Secret, Survey, Wrap, survey_all,
+};
+
+/// Asks every IP address of every seed (`host:port`) for its name and cluster, before a node has
+/// started. Returns one survey for each node that responds. Takes at most three dial timeouts: 3 s
+/// with [`Timing::LAN`].
+pub async fn survey(
+    seeds: &[String],
+    secret: Option<Secret>,
+    security: Arc<dyn Wrap>,
+    connector: Arc<dyn Connect>,
+    timing: Timing,
+) -> Vec<Survey> {
+    let identity = peer::Identity {
+        cluster: None,
+        node: 0,
+        history: DiskHistory::default(),
+        info: NodeInfo {
+            level: LEVEL_MAX,
+            ..NodeInfo::default()
+        },
+        secret,
+    };
+    let nobody = Arc::<NoMembers>::default();
+    let mut endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody);
+    endpoint.config = timing.peers.clone();
+    endpoint.connector = connector;
+    endpoint.wrap = security;
+    let (replies, _) = survey_all(&endpoint, seeds).await;
+    replies.into_iter().map(|reply| reply.survey).collect()
+}
+
+/// Waits until the node belongs to a cluster. Returns the peer addresses learned from a member.
+pub(super) async fn enrol(
+    config: &mut NodeConfig,
+    dir: &mut DataDir,
+    environment: &Environment,
+    timing: Timing,
+) -> Result<BTreeMap<NodeId, String>, StartError> {
+    match dir.enrolment() {
+        // A coordinator creates its log only after every member has stored the plan.
+        Enrolment::Bootstrapping(_) if dir.is_fresh() && dir.plan().is_some() => {}
+        Enrolment::Bootstrapping(_) | Enrolment::Member(_) => return Ok(BTreeMap::new()),
+        Enrolment::None | Enrolment::Proposed(_) => check_flags(config)?,
+    }
+    let nobody = Arc::<NoMembers>::default();
+    let identity = identity(config, dir, None);
+    let endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody.clone());
+    let endpoint = in_environment(endpoint, config, environment, timing);
+    enrolment::enrol(config, environment, timing, (endpoint, nobody), dir).await
+}
+
+/// Checks that the flags of an empty node give it a way into a cluster.
+fn check_flags(config: &NodeConfig) -> Result<(), StartError> {
+    let has_token = (config.join.as_ref()).is_some_and(|join| join.token.is_some());
+    if !config.bootstraps && (has_token || !config.seeds.is_empty()) {
+        return Ok(());
+    }
+    if config.bootstraps {
+        tracing::warn!(
+            "--found is deprecated: after the loss of all disks it starts a new cluster, which grants held locks \
+             again; hint: remove it once the cluster runs, or use `evermind init` and `evermind cluster bootstrap`"
+        );
+    }
+    let members = &config.initial_cluster;
+    match config.node_id {
+        Some(0) => Err(StartError::NodeId),
+        Some(node) if members.contains_key(&node) => check_certificate(config, node, None),
+        Some(node) if !members.is_empty() => {
+            let members = members.keys().copied().collect();
+            Err(StartError::NotAMember { node, members })
+        }
+        _ => Err(StartError::NoCluster),
+    }
+}
+
+/// Fails if peers would reject this node's TLS certificate for the id `node`. `recorded` is the
+/// name that the local table has for that id.
+pub(super) fn check_certificate(
+    config: &NodeConfig,
+    node: NodeId,
+    recorded: Option<NodeName>,
+) -> Result<(), StartError> {
+    let Some(certificate) = config.peer_security.certificate() else {
+        return Ok(());
+    };
+    let is_by_id = config.seeds.is_empty() && !certificate.node_ids.is_empty();
+    let known = match recorded {
+        Some(name) => KnownAs::Named(name),
+        // The name may be in an entry that is not applied yet.
+        None if !is_by_id && certificate.covers(config.name.as_str()) => return Ok(()),
+        None => KnownAs::Unnamed,
+    };
+    if certificate.is_valid_for(node, &known, &config.advertise_peer) {
+        Ok(())
+    } else if is_by_id {
+        Err(StartError::WrongCertificate { node })
+    } else {
+        Err(StartError::NameNotCovered(config.name.clone()))
+    }
+}
+
+/// Returns the addresses of the other members that are known before the log is applied.
+pub(super) fn first_addresses(
+    config: &NodeConfig,
+    dir: &DataDir,
+    joined: BTreeMap<NodeId, String>,
+) -> AddressBook {
+    let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
+    let mut known: BTreeMap<_, _> = planned.map(|m| (m.node, m.peer.clone())).collect();
+    known.extend(config.initial_cluster.clone());
+    known.extend(joined);
+    known.remove(&dir.node());
+    AddressBook::new(known)
+}
+
+pub(super) fn info(config: &NodeConfig) -> NodeInfo {
+    NodeInfo {
+        http: config.advertise_http.clone(),
+        peer: config.advertise_peer.clone(),
+        region: config.region.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        level: LEVEL_MAX,
+    }
+}
+
+/// Returns the details that this node sends in peer handshakes. `last` is its last log entry.
+pub(super) fn identity(
+    config: &NodeConfig,
+    dir: &DataDir,
+    last: Option<LogIdRecord>,
+) -> peer::Identity {
+    peer::Identity {
+        cluster: dir.enrolment().settled(),
+        node: dir.node(),
+        history: dir.history(last),
+        info: info(config),
+        secret: config.cluster_secret.clone(),
+    }
+}
+
+pub(super) fn in_environment(
+    mut endpoint: PeerEndpoint,
+    config: &NodeConfig,
+    environment: &Environment,
+    timing: Timing,
+) -> PeerEndpoint {
+    endpoint.config = timing.peers.clone();
+    endpoint.connector = Arc::clone(&environment.connector);
+    endpoint.wrap = Arc::clone(&config.peer_security);
+    endpoint.leader_preference = config.leader_preference;
+    let random = Arc::clone(&environment.random);
+    endpoint.nonces = Arc::new(move |nonce| random(nonce));
+    endpoint
+}

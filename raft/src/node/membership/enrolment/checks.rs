@@ -1,0 +1,165 @@
+//! The checks before a bootstrap records anything.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::command::NodeId;
+use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX, MEMBERS_MAX};
+use evermind_lock::names::NodeName;
+use evermind_storage::data_dir::PlannedMember;
+use evermind_storage::restore::{TOKENS_PER_SECOND, default_token_floor};
+
+use super::error::BootstrapError;
+use super::waiting::BootstrapRequest;
+use crate::peer::Surveyed;
+
+/// The clocks of the initial members must differ by less than this.
+const SKEW_MS_MAX: u64 = 60_000;
+
+/// A date before this source code was written: 2026-01-01, in ms since 1970.
+const WRITTEN_MS: u64 = 1_767_225_600_000;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The source of the initial members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Listed {
+    /// A [`BootstrapRequest`]. Members are identified by name.
+    ByRequest,
+    /// `--initial-cluster`. Members are identified by id, and may share a host, or be listed under
+    /// an address that they do not advertise.
+    ByFlag,
+}
+
+/// Validates a request, and assigns the ids in the order of its list.
+pub(super) fn numbered(
+    request: &BootstrapRequest,
+    own: &str,
+) -> Result<BTreeMap<NodeId, String>, BootstrapError> {
+    let invalid = |why| Err(BootstrapError::Invalid(why));
+    let members = &request.members;
+    if members.len() > MEMBERS_MAX {
+        return invalid(format!("a cluster has at most {MEMBERS_MAX} members"));
+    }
+    if request.hold_off_ms > Some(LEASE_MS_MAX) {
+        return invalid("the hold-off can be at most 24h".to_owned());
+    }
+    for (place, address) in members.iter().enumerate() {
+        if members[..place].contains(address) {
+            return invalid(format!("{address} is listed twice"));
+        }
+    }
+    if !members
+        .iter()
+        .any(|listed| listed.eq_ignore_ascii_case(own))
+    {
+        return invalid(format!(
+            "the node that received the request advertises {own}, which is not in the list of members"
+        ));
+    }
+    Ok((1..).zip(members.iter().cloned()).collect())
+}
+
+/// Checks the surveys of the initial members, and returns their entries in the plan.
+pub(super) fn planned(
+    members: &BTreeMap<NodeId, Surveyed>,
+    listed: Listed,
+) -> Result<Vec<PlannedMember>, BootstrapError> {
+    let plan = |(node, member): (&NodeId, &Surveyed)| {
+        let misconfigured = |why| BootstrapError::Misconfigured {
+            address: member.address.clone(),
+            why,
+        };
+        let others = members.iter().filter(|(other, _)| *other != node);
+        let others: Vec<_> = others.map(|(_, other)| other).collect();
+        let (disk, peer) = (member.contact.history.disk, &member.contact.info.peer);
+        if listed == Listed::ByRequest && !peer.eq_ignore_ascii_case(&member.address) {
+            return Err(misconfigured(format!("it advertises {peer}")));
+        }
+        if let Some(twin) = others.iter().find(|o| o.contact.history.disk == disk) {
+            return Err(misconfigured(format!(
+                "it is the same node as {}, or has a copy of that node's data directory",
+                twin.address
+            )));
+        }
+        let Some(name) = &member.survey.name else {
+            let version = &member.contact.info.version;
+            return Err(misconfigured(format!(
+                "it runs the older release {version}"
+            )));
+        };
+        let name = match unusable(name, member, &others) {
+            None => Some(name.clone()),
+            Some(_) if listed == Listed::ByFlag => None,
+            Some(why) => return Err(misconfigured(why)),
+        };
+        Ok(PlannedMember {
+            node: *node,
+            name,
+            peer: peer.clone(),
+            disk,
+        })
+    };
+    members.iter().map(plan).collect()
+}
+
+/// Returns the reason why `name` cannot be recorded for `member`, if any.
+fn unusable(name: &NodeName, member: &Surveyed, others: &[&Surveyed]) -> Option<String> {
+    if let Some(twin) = (others.iter()).find(|other| other.survey.name == member.survey.name) {
+        return Some(format!(
+            "its name, {name}, is also the name of {}",
+            twin.address
+        ));
+    }
+    (!member.contact.is_certified_as(name.as_str()))
+        .then(|| format!("its certificate does not cover its name, {name}"))
+}
+
+/// Checks that the clocks of `members` agree, and do not precede the build.
+pub(super) fn clocks<'a>(
+    members: impl Iterator<Item = &'a Surveyed> + Clone,
+) -> Result<(), BootstrapError> {
+    let clocks = members.map(|member| (member.survey.wall_ms, &member.address));
+    let (Some((low_ms, behind)), Some((high_ms, ahead))) = (clocks.clone().min(), clocks.max())
+    else {
+        return Ok(());
+    };
+    if low_ms < built_ms() {
+        return Err(BootstrapError::Clock(format!(
+            "the clock of {behind} shows a date before this binary was built"
+        )));
+    }
+    if high_ms - low_ms >= SKEW_MS_MAX {
+        return Err(BootstrapError::Clock(format!(
+            "the clock of {behind} is {} s behind the clock of {ahead}",
+            (high_ms - low_ms) / 1_000
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the first fencing token of a cluster that is created at `now_ms`, in ms since 1970.
+/// `next_token` and `age_ms` describe its backup, and are 0 without one. Fails if less than half of
+/// all tokens would be left.
+pub(super) fn first_token(
+    next_token: u64,
+    age_ms: u64,
+    now_ms: u64,
+) -> Result<u64, BootstrapError> {
+    // Not random, so that the later of two bootstraps in one second has the higher token.
+    let within_second = now_ms % 1_000 * (TOKENS_PER_SECOND / 1_000);
+    let first_token = default_token_floor(next_token, age_ms, now_ms, within_second);
+    if first_token < FENCING_TOKEN_MAX / 2 {
+        return Ok(first_token);
+    }
+    Err(BootstrapError::Clock(format!(
+        "fencing tokens would start at {first_token}, too close to the maximum: the clock is far ahead"
+    )))
+}
+
+/// Returns a time before this binary was built, in ms since 1970. It allows for a build machine
+/// whose clock was up to a day ahead.
+fn built_ms() -> u64 {
+    let seconds = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse::<u64>().ok());
+    let built_ms = seconds.unwrap_or_default().saturating_mul(1_000);
+    built_ms.saturating_sub(DAY_MS).max(WRITTEN_MS)
+}

@@ -1,0 +1,71 @@
+//! The coordinator's survey of the initial members.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::command::NodeId;
+use futures_util::future::{join, join_all};
+
+use super::checks::Listed;
+use super::error::BootstrapError;
+use super::newcomer::Newcomer;
+use crate::peer::{Contact, SurveyError, Surveyed, survey, survey_all};
+
+/// Surveys the members. Fails unless each of them responds, and no member or seed has a cluster.
+pub(super) async fn survey_members(
+    node: &Newcomer<'_>,
+    members: &BTreeMap<NodeId, String>,
+    listed: Listed,
+) -> Result<BTreeMap<NodeId, Surveyed>, BootstrapError> {
+    let (endpoint, own) = (node.endpoint, &node.endpoint.identity);
+    let surveys = members.iter().map(|(id, address)| async move {
+        let is_own = match listed {
+            Listed::ByRequest => address.eq_ignore_ascii_case(&own.info.peer),
+            Listed::ByFlag => node.me == Some(*id),
+        };
+        if !is_own {
+            return survey(endpoint, address).await;
+        }
+        let contact = Contact {
+            cluster: own.cluster,
+            certificate: endpoint.wrap.certificate(),
+            node: own.node,
+            history: own.history,
+            info: own.info.clone(),
+        };
+        Ok(vec![Surveyed {
+            address: address.clone(),
+            target: address.clone(),
+            contact,
+            survey: node.survey(),
+        }])
+    });
+    let (results, (seeds, _)) = join(join_all(surveys), survey_all(endpoint, node.seeds)).await;
+    let mut replies = results.iter().flatten().flatten().chain(&seeds);
+    let taken = replies.find(|reply| reply.survey.cluster.is_some());
+    let claimed = || node.nobody.claimed_by().map(|by| format!("node {by}"));
+    if let Some(address) = taken.map(|reply| reply.address.clone()).or_else(claimed) {
+        return Err(BootstrapError::HasCluster { address });
+    }
+    let single = |((id, address), result): ((&NodeId, &String), Result<Vec<Surveyed>, _>)| {
+        let address = address.clone();
+        match result {
+            Ok(mut found) => {
+                found.dedup_by_key(|reply| reply.contact.history.start);
+                if found.len() == 1 {
+                    return Ok((*id, found.remove(0)));
+                }
+                let why = "several nodes respond at this address".to_owned();
+                Err(BootstrapError::Misconfigured { address, why })
+            }
+            Err(error @ SurveyError::Certificate(_)) => {
+                let why = error.to_string();
+                Err(BootstrapError::Misconfigured { address, why })
+            }
+            Err(error) => {
+                let why = error.to_string();
+                Err(BootstrapError::Unreachable { address, why })
+            }
+        }
+    };
+    members.iter().zip(results).map(single).collect()
+}

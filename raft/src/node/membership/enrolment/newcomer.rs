@@ -1,0 +1,184 @@
+//! A node without a cluster: its durable steps, and its replies to other nodes.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
+use evermind_storage::data_dir::{
+    BootstrapPlan, ClusterId, DataDir, DataDirError, Enrolment, LocalMember,
+};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::waiting::Waiting;
+use crate::node::lifecycle::config::{Environment, HAS_CLUSTER, JoinConfig};
+use crate::node::membership::admission::NoMembers;
+use crate::peer::{EnrolReply, EnrolRequest, PeerEndpoint, Survey};
+
+pub(super) struct Newcomer<'a> {
+    /// The configured node id, if any.
+    pub(super) me: Option<NodeId>,
+    pub(super) name: &'a NodeName,
+    pub(super) seeds: &'a [String],
+    pub(super) initial_members: &'a BTreeMap<NodeId, String>,
+    pub(super) join: Option<&'a JoinConfig>,
+    pub(super) global_prefix: &'a str,
+    pub(super) waiting: &'a Waiting,
+    pub(super) environment: &'a Environment,
+    /// The transport for connections to peers, used only until this node has a cluster id.
+    pub(super) endpoint: &'a PeerEndpoint,
+    /// Rejects peer connections, and records any peer that lists this node as a member.
+    pub(super) nobody: &'a NoMembers,
+    /// The earliest time at which this node may bootstrap a single-node cluster.
+    pub(super) alone_from: Instant,
+    pub(super) dir: Mutex<&'a mut DataDir>,
+    /// Set if the data directory could not be written.
+    pub(super) failure: Mutex<Option<DataDirError>>,
+    pub(super) has_failed: Notify,
+}
+
+impl Newcomer<'_> {
+    pub(super) fn enrolment(&self) -> Enrolment {
+        self.dir.lock().enrolment()
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        matches!(self.enrolment(), Enrolment::Member(_))
+    }
+
+    /// Waits until a write to the data directory fails.
+    pub(super) async fn failed(&self) -> DataDirError {
+        self.has_failed.notified().await;
+        let failure = self.failure.lock().take();
+        failure.expect("the error is stored before the notification")
+    }
+
+    pub(super) fn random<const N: usize>(&self) -> [u8; N] {
+        let mut bytes = [0; N];
+        (self.environment.random)(&mut bytes);
+        bytes
+    }
+
+    /// Durably accepts a proposal, in place of any earlier one. Returns `false` if the node has a
+    /// cluster or the write fails. Blocks.
+    pub(super) fn accept(&self, cluster: ClusterId) -> bool {
+        let (disk, me) = (&*self.environment.disk, self.me.unwrap_or_default());
+        self.write(|dir| dir.enrol(disk, me, Enrolment::Proposed(cluster)))
+    }
+
+    /// Durably records the node's id and cluster. Returns `false` if the node has a cluster or the
+    /// write fails. Blocks.
+    pub(super) fn settle(
+        &self,
+        node: NodeId,
+        enrolment: fn(ClusterId) -> Enrolment,
+        member: LocalMember,
+    ) -> bool {
+        self.write(|dir| dir.settle(&*self.environment.disk, node, enrolment, member))
+    }
+
+    fn write(&self, change: impl FnOnce(&mut DataDir) -> Result<(), DataDirError>) -> bool {
+        let (mut dir, mut failure) = (self.dir.lock(), self.failure.lock());
+        // After a failed write, the disk may hold either version.
+        if dir.enrolment().settled().is_some() || failure.is_some() {
+            return false;
+        }
+        *failure = change(&mut dir).err();
+        if failure.is_some() {
+            self.has_failed.notify_one();
+        }
+        failure.is_none()
+    }
+
+    /// Returns the record of a member that has no plan.
+    pub(super) fn member_of(&self, cluster: ClusterId, first_token: u64) -> LocalMember {
+        LocalMember {
+            cluster,
+            name: self.name.clone(),
+            first_token,
+            plan: None,
+        }
+    }
+
+    /// Returns this node's id in `plan` and the record to store, if the plan lists its directory.
+    pub(super) fn place_in(&self, plan: &BootstrapPlan) -> Option<(NodeId, LocalMember)> {
+        let disk = self.endpoint.identity.history.disk;
+        let planned = plan.members.iter().find(|member| member.disk == disk)?;
+        let member = LocalMember {
+            plan: Some(plan.clone()),
+            ..self.member_of(plan.cluster, plan.first_token)
+        };
+        Some((planned.node, member))
+    }
+
+    pub(super) fn survey(&self) -> Survey {
+        Survey {
+            name: Some(self.name.clone()),
+            cluster: self.enrolment().settled(),
+            wall_ms: self.environment.clocks.wall_ms(),
+            ..Survey::default()
+        }
+    }
+
+    /// Replies to another node's request. May block on a write to the data directory.
+    pub(super) fn reply(&self, request: EnrolRequest) -> EnrolReply {
+        let refused = |why: &str| EnrolReply::Refused(why.to_owned());
+        let cluster = match &request {
+            EnrolRequest::Survey => return EnrolReply::Survey(self.survey()),
+            EnrolRequest::Join { .. }
+            | EnrolRequest::JoinReplacing { .. }
+            | EnrolRequest::JoinByName { .. } => {
+                return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());
+            }
+            EnrolRequest::Propose { cluster, node } | EnrolRequest::Bootstrap { cluster, node } => {
+                if let Some(why) = self.objection(*node) {
+                    return refused(&why);
+                }
+                *cluster
+            }
+            EnrolRequest::Commit(plan) => plan.cluster,
+        };
+        let enrolment = self.enrolment();
+        match enrolment.settled() {
+            Some(own) if own == cluster => return EnrolReply::Accepted,
+            Some(_) => return refused(HAS_CLUSTER),
+            None => {}
+        }
+        let place = match request {
+            EnrolRequest::Propose { .. } => return written(self.accept(cluster)),
+            // The plan names this directory, so this node has accepted the proposal. A later
+            // proposal may have replaced it, and cannot succeed any more.
+            EnrolRequest::Commit(plan) if enrolment != Enrolment::None => self.place_in(&plan),
+            EnrolRequest::Bootstrap { node, .. } if enrolment == Enrolment::Proposed(cluster) => {
+                Some((node, self.member_of(cluster, 0)))
+            }
+            _ => None,
+        };
+        match place {
+            Some((node, member)) => written(self.settle(node, Enrolment::Member, member)),
+            // The cluster may have run meanwhile, with votes of this node that are now forgotten.
+            None => refused("it has lost its data directory since the bootstrap began"),
+        }
+    }
+
+    /// Returns the reason why the flags of a node without seeds rule out the initial member `node`.
+    fn objection(&self, node: NodeId) -> Option<String> {
+        match self.me {
+            _ if !self.seeds.is_empty() => None,
+            _ if self.join.is_some() => Some("it was started with --join".to_owned()),
+            Some(me) if me != node => {
+                Some(format!("its --node-id is {me}, but {node} was expected"))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn written(is_written: bool) -> EnrolReply {
+    if is_written {
+        EnrolReply::Accepted
+    } else {
+        EnrolReply::NotNow("its data directory cannot be written".to_owned())
+    }
+}

@@ -1,0 +1,183 @@
+//! The rules of a bootstrap that need no network.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use evermind_storage::data_dir::{BootstrapPlan, DataDir, DiskHistory, Enrolment, PlannedMember};
+use evermind_storage::disk::RealDisk;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::checks::{Listed, clocks, first_token, planned};
+use super::error::BootstrapError;
+use super::newcomer::Newcomer;
+use super::waiting::Waiting;
+use crate::node::lifecycle::config::Environment;
+use crate::node::membership::admission::NoMembers;
+use crate::node::testing;
+use crate::peer::{
+    AddressBook, CertificateNames, Contact, EnrolReply, EnrolRequest, PeerEndpoint, Survey,
+    Surveyed,
+};
+
+const NOW_MS: u64 = 4_000_000_000_000;
+
+/// Sends `requests` to an empty node whose directory has the id 0. Returns for each request
+/// whether it was accepted, and the final state.
+fn replies(requests: &[EnrolRequest]) -> (Vec<bool>, Enrolment) {
+    let path = tempfile::tempdir().unwrap();
+    let mut dir = DataDir::open(&RealDisk, path.path(), None, 0, 1, None).unwrap();
+    let nobody = Arc::<NoMembers>::default();
+    let newcomer = Newcomer {
+        me: None,
+        name: &"a".parse().unwrap(),
+        seeds: &[],
+        initial_members: &BTreeMap::new(),
+        join: None,
+        global_prefix: "",
+        waiting: &Waiting::default(),
+        environment: &Environment::default(),
+        endpoint: &PeerEndpoint::new(testing::identity(), AddressBook::default(), nobody.clone()),
+        nobody: &nobody,
+        alone_from: Instant::now() + crate::node::Timing::LAN.listen_alone,
+        dir: Mutex::new(&mut dir),
+        failure: Mutex::default(),
+        has_failed: Notify::new(),
+    };
+    let accepts = |request: &EnrolRequest| newcomer.reply(request.clone()) == EnrolReply::Accepted;
+    (requests.iter().map(accepts).collect(), newcomer.enrolment())
+}
+
+fn propose(cluster: u8) -> EnrolRequest {
+    let (cluster, node) = ([cluster; 16], 1);
+    EnrolRequest::Propose { cluster, node }
+}
+
+fn commit(cluster: u8, disk: u128) -> EnrolRequest {
+    let member = PlannedMember {
+        node: 1,
+        name: None,
+        peer: String::new(),
+        disk,
+    };
+    EnrolRequest::Commit(BootstrapPlan {
+        cluster: [cluster; 16],
+        members: vec![member],
+        global_prefix: String::new(),
+        first_token: 1,
+        hold_off_ms: 0,
+    })
+}
+
+#[test]
+fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_bootstrap() {
+    let (cluster, node) = ([7; 16], 1);
+    for last in [commit(7, 0), EnrolRequest::Bootstrap { cluster, node }] {
+        let (accepted, state) = replies(&[last.clone(), propose(7), last]);
+        assert_eq!(accepted, [false, true, true]);
+        assert_eq!(state, Enrolment::Member(cluster));
+    }
+    // The plan lists the directory that this one has replaced.
+    assert_eq!(replies(&[propose(8), commit(7, 5)]).0, [true, false]);
+}
+
+#[test]
+fn a_late_proposal_does_not_block_a_commit_and_only_one_commit_counts() {
+    let requests = [propose(7), propose(8), commit(7, 0), commit(7, 0)];
+    let late = [commit(8, 0), propose(8)];
+    let (accepted, state) = replies(&[&requests[..], &late].concat());
+    assert_eq!(accepted, [true, true, true, true, false, false]);
+    assert_eq!(state, Enrolment::Member([7; 16]));
+}
+
+/// Returns the surveys of the members `a:1` and `b:1`, after `change` to the second.
+fn members(change: impl FnOnce(&mut Surveyed)) -> BTreeMap<u64, Surveyed> {
+    let member = |disk, name: &str| {
+        let address = format!("{name}:1");
+        let mut info = testing::identity().info;
+        info.peer.clone_from(&address);
+        let history = DiskHistory {
+            disk,
+            ..DiskHistory::default()
+        };
+        Surveyed {
+            target: address.clone(),
+            address,
+            contact: Contact {
+                cluster: None,
+                certificate: None,
+                node: 0,
+                history,
+                info,
+            },
+            survey: Survey {
+                name: name.parse().ok(),
+                wall_ms: NOW_MS,
+                ..Survey::default()
+            },
+        }
+    };
+    let mut second = member(2, "b");
+    change(&mut second);
+    [(1, member(1, "a")), (2, second)].into()
+}
+
+#[test]
+fn each_mistake_in_a_member_is_refused() {
+    type Mistake = fn(&mut Surveyed);
+    assert_eq!(
+        planned(&members(|_| {}), Listed::ByRequest).unwrap().len(),
+        2
+    );
+    let mistakes: [(Mistake, &str, bool); 5] = [
+        (
+            |b| b.contact.info.peer = "c:1".into(),
+            "advertises c:1",
+            true,
+        ),
+        (|b| b.survey.name = "a".parse().ok(), "also the name", true),
+        (
+            |b| b.contact.certificate = Some(CertificateNames::default()),
+            "does not cover",
+            true,
+        ),
+        (|b| b.contact.history.disk = 1, "same node", false),
+        (|b| b.survey.name = None, "older release", false),
+    ];
+    for (mistake, why, is_allowed_by_flag) in mistakes {
+        let refused = planned(&members(mistake), Listed::ByRequest).unwrap_err();
+        assert!(refused.to_string().contains(why), "{refused}");
+        let by_flag = planned(&members(mistake), Listed::ByFlag);
+        assert_eq!(by_flag.is_ok(), is_allowed_by_flag, "{why}");
+    }
+}
+
+#[test]
+fn clocks_that_differ_by_a_minute_or_precede_the_build_are_refused() {
+    let with = |wall_ms| members(|b| b.survey.wall_ms = wall_ms);
+    assert_eq!(clocks(with(NOW_MS + 59_999).values()), Ok(()));
+    for wall_ms in [NOW_MS + 60_000, NOW_MS - 60_000] {
+        let refused = clocks(with(wall_ms).values());
+        assert!(matches!(refused, Err(BootstrapError::Clock(_))));
+    }
+    let alone = clocks(with(1_700_000_000_000).values().skip(1));
+    assert!(
+        alone
+            .unwrap_err()
+            .to_string()
+            .contains("before this binary")
+    );
+}
+
+#[test]
+fn first_tokens_rise_with_every_millisecond_and_exceed_32_bits() {
+    let tokens: Vec<_> = (0..2_001)
+        .map(|ms| first_token(0, 0, NOW_MS / 2 + ms).unwrap())
+        .collect();
+    assert!(tokens[0] > u32::MAX.into());
+    assert!(tokens.windows(2).all(|pair| pair[1] - pair[0] >= 1_000));
+    assert!(first_token(0, 0, 100 * NOW_MS).is_err());
+}

@@ -1,0 +1,131 @@
+//! The handle through which the server talks to a node that has no cluster yet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_storage::data_dir::ClusterId;
+use evermind_storage::state_machine::BackupFile;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
+
+use super::error::BootstrapError;
+use crate::log_throttle::LogThrottle;
+
+const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(30);
+
+/// Maximum number of different reasons that are logged in one minute.
+const REASONS_LOGGED_MAX: usize = 8;
+
+/// An operator's request to create a cluster.
+#[derive(Default)]
+pub struct BootstrapRequest {
+    /// The advertised peer addresses (`host:port`) of the initial members, including this node.
+    pub members: Vec<String>,
+    /// The pause before the first grant, in ms: up to 24 h. `None` means no pause, or with a backup
+    /// the default of a restore.
+    pub hold_off_ms: Option<u64>,
+    /// The state of the new cluster. This node restores it, and the other members then join.
+    pub backup: Option<BackupFile>,
+}
+
+/// A request, and the channel for its error. Success is reported with [`Waiting::end`].
+pub(super) type Queued = (BootstrapRequest, oneshot::Sender<BootstrapError>);
+
+/// A handle to a node that has not started yet, because it waits for a cluster. Create it before
+/// the node, and pass a clone in its configuration. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Waiting(Arc<Shared>);
+
+struct Shared {
+    reason: Mutex<String>,
+    logged: LogThrottle<String>,
+    requests: Mutex<Option<mpsc::Sender<Queued>>>,
+    cluster: watch::Sender<Option<ClusterId>>,
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self {
+            reason: Mutex::new(STARTING.to_owned()),
+            logged: LogThrottle::with_keys_max(REASONS_LOGGED_MAX),
+            requests: Mutex::default(),
+            cluster: watch::Sender::default(),
+        }
+    }
+}
+
+const STARTING: &str = "this node is starting";
+
+impl Waiting {
+    /// Returns the reason why the node does not serve yet, with advice for the operator.
+    pub fn reason(&self) -> String {
+        self.0.reason.lock().clone()
+    }
+
+    /// Sets the reason why the node waits, and logs it as a warning, at most once a minute.
+    pub fn set_reason(&self, reason: String) {
+        if self.0.logged.due(reason.clone()).is_some() {
+            tracing::warn!("{reason}");
+        }
+        *self.0.reason.lock() = reason;
+    }
+
+    /// Like [`Waiting::set_reason`], for a wait that is part of every bootstrap.
+    pub(super) fn set_usual_reason(&self, reason: String) {
+        if self.0.logged.due(reason.clone()).is_some() {
+            tracing::info!("{reason}");
+        }
+        *self.0.reason.lock() = reason;
+    }
+
+    /// Returns `true` if the node has found its data directory empty, and accepts a bootstrap
+    /// request. `false` while the node starts, with or without data.
+    pub fn is_empty(&self) -> bool {
+        let requests = self.0.requests.lock();
+        requests.as_ref().is_some_and(|sender| !sender.is_closed())
+    }
+
+    /// Returns the id of the node's cluster, once its data directory has one.
+    fn cluster(&self) -> Option<ClusterId> {
+        *self.0.cluster.borrow()
+    }
+
+    /// Bootstraps a cluster with this node as the coordinator, and returns the cluster id. If the
+    /// node has a cluster by then, returns that cluster's id. Takes at most 30 s. Dropping the
+    /// future does not cancel a bootstrap that has begun.
+    ///
+    /// # Errors
+    /// If a member is unreachable, not empty or misconfigured, a seed has a cluster, or a clock is
+    /// wrong. See [`BootstrapError::is_retryable`].
+    pub async fn bootstrap(&self, request: BootstrapRequest) -> Result<ClusterId, BootstrapError> {
+        let mut cluster = self.0.cluster.subscribe();
+        let (failed, failure) = oneshot::channel();
+        let requests = self.0.requests.lock().clone();
+        if requests.is_none_or(|requests| requests.try_send((request, failed)).is_err()) {
+            return self.cluster().ok_or(BootstrapError::Busy);
+        }
+        let error = async {
+            tokio::select! {
+                biased;
+                _ = cluster.wait_for(Option::is_some) => None,
+                Ok(error) = failure => Some(error),
+            }
+        };
+        let error = timeout(BOOTSTRAP_WITHIN, error).await.ok().flatten();
+        self.cluster().ok_or(error.unwrap_or(BootstrapError::Busy))
+    }
+
+    /// Starts to accept bootstrap requests. One request can wait while another is served.
+    pub(super) fn requests(&self) -> mpsc::Receiver<Queued> {
+        let (sender, receiver) = mpsc::channel(1);
+        *self.0.requests.lock() = Some(sender);
+        receiver
+    }
+
+    /// Reports that the node has a cluster.
+    pub(crate) fn end(&self, cluster: ClusterId) {
+        STARTING.clone_into(&mut self.0.reason.lock());
+        self.0.cluster.send_replace(Some(cluster));
+    }
+}

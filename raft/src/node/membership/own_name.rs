@@ -1,0 +1,59 @@
+//! Records the name of a member that has none: after an upgrade, a restore, or a join with a token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::{Action, NodeId};
+use evermind_lock::level::LEVEL_2;
+use evermind_lock::member::Role;
+use evermind_lock::names::NodeName;
+use evermind_lock::table::LockTable;
+use tokio::time::sleep;
+
+use crate::node::state::NodeState;
+use crate::node::writes::operation_handle::OperationHandle;
+use crate::peer::{PeerEndpoint, host_of};
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Records `name` as soon as the cluster can store it. Returns when this member has a name.
+pub(crate) async fn run(state: Arc<NodeState>, endpoint: Arc<PeerEndpoint>, name: NodeName) {
+    let node = state.id;
+    let (mut applied, mut members) = (state.applied.subscribe(), state.members.subscribe());
+    while state.table.read(LockTable::level) < LEVEL_2 {
+        if applied.changed().await.is_err() {
+            return;
+        }
+        sleep(RETRY_AFTER / 10).await;
+    }
+    loop {
+        members.mark_unchanged();
+        if state.table.read(|table| table.member_name(node).is_some()) {
+            return;
+        }
+        // Peers would demand the name in the certificate.
+        let certificate = endpoint.wrap.certificate();
+        let is_certified = certificate.is_none_or(|names| names.covers(name.as_str()));
+        if is_certified && state.table.read(|table| is_free(table, node, &name)) {
+            let name = name.clone();
+            let _ = OperationHandle::decide(&state, Action::NameMember { node, name }).await;
+            sleep(RETRY_AFTER).await;
+        } else if members.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns `true` if `node` is a member, and `name` is neither the name nor the host of a member at
+/// another address. Nodes that share a host thus have no default names.
+fn is_free(table: &LockTable, node: NodeId, name: &NodeName) -> bool {
+    let Some(own) = table.member(node).filter(|own| own.role != Role::Leaving) else {
+        return false;
+    };
+    let mut others = table.members().filter(|m| m.info.peer != own.info.peer);
+    !own.info.peer.is_empty()
+        && !others.any(|other| match table.member_name(other.node) {
+            Some(recorded) => recorded == name,
+            None => host_of(&other.info.peer).eq_ignore_ascii_case(name.as_str()),
+        })
+}

@@ -1,0 +1,159 @@
+//! A member's surveys of its seeds, and its reply to the surveys of others.
+//!
+//! A survey finds members that have moved. It also finds a cluster that has superseded this one.
+//! After a recovery, the old nodes may come back and still form a majority. The newer cluster has
+//! the higher first fencing token, and has admitted their names.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::table::LockTable;
+use evermind_storage::data_dir::{DataDirError, LocalMember, Mark};
+use evermind_storage::disk::Disk;
+use tokio::time::{Instant, sleep};
+
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::state::NodeState;
+use crate::peer::{PeerClient, Survey, Surveyed, SurveyedMember, survey_all};
+
+/// The pause between two surveys doubles from the first value to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Returns this member's reply to a survey.
+pub(crate) fn describe(state: &NodeState, own: &LocalMember) -> Survey {
+    let mut survey = state.table.read(|table| Survey {
+        name: Some(own.name.clone()),
+        cluster: Some(own.cluster),
+        first_token: first_token(table, own),
+        admitted: table.admitted_names().into_iter().collect(),
+        members: (table.members())
+            .map(|member| SurveyedMember {
+                node: member.node,
+                name: table.member_name(member.node).cloned(),
+                peer: member.info.peer.clone(),
+            })
+            .collect(),
+        wall_ms: state.clock.wall_ms(),
+    });
+    if let Some(plan) = own.plan.as_ref().filter(|_| survey.members.is_empty()) {
+        survey.admitted = plan.members.iter().filter_map(|m| m.name.clone()).collect();
+    }
+    survey
+}
+
+/// The table alone is not enough: it is empty after a start without a checkpoint.
+fn first_token(table: &LockTable, own: &LocalMember) -> u64 {
+    table.first_token().max(own.first_token)
+}
+
+pub(crate) struct Seeds {
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) peers: PeerClient,
+    pub(crate) own: Arc<LocalMember>,
+    /// The configured seeds. Only a node that has some can be superseded.
+    pub(crate) seeds: Vec<String>,
+    /// The addresses of `--join`, which only serve to find members.
+    pub(crate) join: Vec<String>,
+}
+
+impl Seeds {
+    /// Runs the first survey of a node with seeds. Call it before consensus runs, so that a
+    /// superseded node neither votes nor grants. Such a node marks its data directory at `path`.
+    pub(crate) async fn check_at_start(
+        &self,
+        disk: &dyn Disk,
+        path: &Path,
+    ) -> Result<(), DataDirError> {
+        if !self.seeds.is_empty()
+            && let Err(reason) = self.survey().await
+        {
+            tracing::error!("{reason}");
+            Mark::Superseded.write(disk, path)?;
+            let marker = Mark::Superseded.path_in(path);
+            return Err(DataDirError::Superseded { marker });
+        }
+        Ok(())
+    }
+
+    /// Surveys the seeds while there is no leader or a member is unreachable.
+    pub(crate) async fn run(self) {
+        if self.seeds.is_empty() && self.join.is_empty() {
+            return;
+        }
+        let mut leader = self.state.leader.subscribe();
+        let mut pause = PAUSE_MIN;
+        loop {
+            sleep(pause).await;
+            let idle_since = Instant::now();
+            tokio::select! {
+                biased;
+                () = self.peers.endpoint().unreachable.notified() => {}
+                _ = leader.wait_for(|leader| *leader == LeaderHint::None) => {}
+            }
+            pause = if idle_since.elapsed() > PAUSE_MAX {
+                PAUSE_MIN
+            } else {
+                (pause * 2).min(PAUSE_MAX)
+            };
+            if let Err(reason) = self.survey().await {
+                return self.state.shutdown.request(reason);
+            }
+        }
+    }
+
+    /// Surveys the seeds once. Fails if another cluster has superseded this node's cluster.
+    async fn survey(&self) -> Result<(), StopReason> {
+        let mut addresses = [self.seeds.as_slice(), &self.join].concat();
+        if !self.seeds.is_empty() {
+            // The machine on which the cluster was recovered need not be a seed.
+            let book = &self.peers.endpoint().addresses;
+            addresses.extend(book.nodes().into_iter().filter_map(|node| book.get(node)));
+        }
+        for reply in survey_all(self.peers.endpoint(), &addresses).await.0 {
+            match reply.survey.cluster {
+                Some(cluster) if cluster == self.own.cluster => self.learn(reply),
+                Some(_) if self.is_superseded_by(&reply.survey) => {
+                    return Err(StopReason::Superseded { by: reply.address });
+                }
+                Some(_) if self.state.log_throttle.allow(0, "foreign seed") => tracing::warn!(
+                    seed = reply.address,
+                    "a seed belongs to another cluster; hint: stop the nodes of the obsolete cluster, or correct the seeds"
+                ),
+                Some(_) | None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn is_superseded_by(&self, other: &Survey) -> bool {
+        evermind_lock::mutant!(SupersededKeepsServing: return false);
+        let own_token = self.state.table.read(|table| first_token(table, &self.own));
+        !self.seeds.is_empty()
+            && other.first_token > own_token
+            && other.admitted.contains(&self.own.name)
+    }
+
+    /// Takes addresses and names from a node of this cluster. Every connection to such an address
+    /// still has to pass the handshake, so a clone or a stale reply does no harm.
+    fn learn(&self, reply: Surveyed) {
+        let (state, book) = (&self.state, &self.peers.endpoint().addresses);
+        let (node, peer) = (reply.contact.node, &reply.contact.info.peer);
+        let members = &reply.survey.members;
+        let listed = members.iter().map(|member| (member.node, &member.peer));
+        for (node, peer) in std::iter::once((node, peer)).chain(listed) {
+            let is_removed = state.table.read(|table| table.is_removed(node));
+            if node != state.id && !is_removed && !peer.is_empty() && book.get(node).is_none() {
+                book.set(node, peer.clone());
+                self.peers.connect(node);
+            }
+        }
+        let names = members
+            .iter()
+            .filter_map(|m| Some((m.node, m.name.clone()?)));
+        state.peers.hear_names(names);
+        book.set_found(node, reply.target);
+    }
+}

@@ -1,0 +1,101 @@
+//! The rule that ties a peer's certificate to its node id.
+
+use std::net::IpAddr;
+
+use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
+
+/// The names in a certificate whose chain is verified.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CertificateNames {
+    /// The DNS names, which may be wildcards, and the IP addresses as text.
+    pub names: Vec<String>,
+    /// The ids in names of the form `nID.CLUSTER.evermind`, as `evermind tls sign` issues them.
+    pub node_ids: Vec<NodeId>,
+}
+
+/// The record that this node has of a node id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KnownAs {
+    /// A member with this name.
+    Named(NodeName),
+    /// A member without a name.
+    Unnamed,
+    /// No member, as far as this node has applied the log.
+    Unknown,
+}
+
+impl CertificateNames {
+    /// Returns `true` if the certificate is valid for the DNS name or IP address `host`. A wildcard
+    /// stands for exactly one label (RFC 9525, section 6.3).
+    pub fn covers(&self, host: &str) -> bool {
+        let mut names = self.names.iter();
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return names.any(|name| name.parse() == Ok(address));
+        }
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        names.any(|name| match name.strip_prefix("*.") {
+            Some(domain) => parent.is_some_and(|parent| parent.eq_ignore_ascii_case(domain)),
+            None => name.eq_ignore_ascii_case(host),
+        })
+    }
+
+    /// Returns `true` if the owner of the certificate may act as `node`, while it advertises the
+    /// peer address `address`.
+    pub(crate) fn is_valid_for(&self, node: NodeId, known: &KnownAs, address: &str) -> bool {
+        self.node_ids.contains(&node)
+            || match known {
+                KnownAs::Named(name) => self.covers(name.as_str()),
+                // A peer chooses the address that it advertises, so this is the weakest evidence.
+                KnownAs::Unnamed => self.node_ids.is_empty() && self.covers(host_of(address)),
+                KnownAs::Unknown => self.covers(host_of(address)),
+            }
+    }
+}
+
+/// Returns the host in `host:port`, without the brackets of an IPv6 address or a final dot.
+pub(crate) fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']', '.'])
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    fn certificate(names: &[&str], node_ids: &[NodeId]) -> CertificateNames {
+        CertificateNames {
+            names: names.iter().map(ToString::to_string).collect(),
+            node_ids: node_ids.to_vec(),
+        }
+    }
+
+    #[test]
+    fn a_wildcard_covers_one_label_and_no_address() {
+        let names = certificate(&["*.Pods.example", "*.0.0.1", "fd00:0::1", "A"], &[]);
+        for host in ["a.pods.example", "fd00::1", "a"] {
+            assert!(names.covers(host), "{host}");
+        }
+        for host in ["pods.example", "a.b.pods.example", "10.0.0.1", "a.b"] {
+            assert!(!names.covers(host), "{host}");
+        }
+        assert_eq!(["[::1]:7", "a.b.:7"].map(host_of), ["::1", "a.b"]);
+    }
+
+    #[test]
+    fn a_recorded_name_counts_and_the_advertised_host_does_not() {
+        let known = KnownAs::Named("a".parse().unwrap());
+        assert!(certificate(&["a"], &[]).is_valid_for(1, &known, "b:1"));
+        assert!(!certificate(&["b"], &[]).is_valid_for(1, &known, "b:1"));
+        assert!(certificate(&["b"], &[1]).is_valid_for(1, &known, "b:1"));
+    }
+
+    #[test]
+    fn a_certificate_for_another_id_does_not_pass_as_an_unnamed_member() {
+        assert!(certificate(&["b"], &[]).is_valid_for(1, &KnownAs::Unnamed, "b:1"));
+        assert!(!certificate(&["b"], &[]).is_valid_for(1, &KnownAs::Unnamed, "a:1"));
+        assert!(!certificate(&["b"], &[2]).is_valid_for(1, &KnownAs::Unnamed, "b:1"));
+        assert!(certificate(&["b"], &[2]).is_valid_for(4, &KnownAs::Unknown, "b:1"));
+    }
+}
