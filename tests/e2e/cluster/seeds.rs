@@ -1,0 +1,196 @@
+//! Nodes that find their cluster through their seeds, or must stay out of it.
+
+use std::ffi::OsString;
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::bootstrap::succeeds;
+use crate::harness::TestCluster;
+use crate::harness::cluster::NODES;
+use crate::harness::process::{NodeProcess, evermind};
+use crate::harness::until::until;
+
+const SOON: Duration = Duration::from_mins(1);
+const NODE_UNFIT: i32 = 78;
+
+fn with(variables: &[(&str, &str)]) -> Command {
+    let mut command = evermind();
+    command.envs(variables.iter().copied());
+    command
+}
+
+fn wipe(cluster: &TestCluster, machine: u64) {
+    cluster.kill(machine);
+    fs::remove_dir_all(&cluster.node(machine).data_dir).unwrap();
+}
+
+#[track_caller]
+fn await_members(cluster: &TestCluster, through: u64, count: usize) {
+    until(&format!("there are {count} members"), SOON, || {
+        (cluster.members(through).len() == count).then_some(())
+    });
+}
+
+#[test]
+fn the_cluster_forms_again_after_all_addresses_change() {
+    let cluster = TestCluster::start_named();
+    cluster.client(1).take("k", "u", 600_000);
+    cluster.kill_all();
+    let moved = |machine| format!("{}:7611", cluster.name(machine));
+    let seeds = NODES.map(moved).join(",");
+    for machine in NODES {
+        cluster.node(machine).start_as(with(&[
+            ("EVERMIND_SEEDS", &seeds),
+            ("EVERMIND_ADVERTISE_PEER", &moved(machine)),
+        ]));
+    }
+    cluster.await_ready();
+    assert_eq!(cluster.client(3).waiting("k"), Some(0));
+}
+
+#[test]
+fn a_stray_a_namesake_and_a_wrong_address_record_nothing() {
+    let cluster = TestCluster::start_named();
+    cluster.node(4).start();
+    assert!(cluster.log_says(4, "has not admitted the name", SOON));
+    wipe(&cluster, 4);
+
+    let mut namesake = with(&[
+        ("EVERMIND_NAME", &cluster.name(2)),
+        (
+            "EVERMIND_ADVERTISE_PEER",
+            &cluster.peer_address(5).to_string(),
+        ),
+    ]);
+    cluster.node(5).start_without("--name", namesake);
+    assert!(cluster.log_says(5, "only a node with both can replace", SOON));
+    wipe(&cluster, 5);
+
+    // The same name and the same advertised address, where the member still responds.
+    namesake = with(&[
+        ("EVERMIND_NAME", &cluster.name(2)),
+        (
+            "EVERMIND_ADVERTISE_PEER",
+            &cluster.peer_address(2).to_string(),
+        ),
+        ("EVERMIND_PEER_LISTEN", &cluster.peer_address(5).to_string()),
+        ("EVERMIND_LISTEN", &cluster.node(5).http.to_string()),
+    ]);
+    cluster.node(5).start_without("--name", namesake);
+    assert!(cluster.log_says(5, "another node responds at", SOON));
+
+    let name = cluster.name(4);
+    succeeds(&cluster, &format!("cluster add {name} --no-wait"));
+    cluster.node(4).start_as(with(&[
+        ("EVERMIND_ADVERTISE_PEER", &format!("{name}:1")),
+        ("EVERMIND_PEER_LISTEN", &cluster.peer_address(4).to_string()),
+    ]));
+    assert!(cluster.log_says(4, "cannot reach this node at", SOON));
+    assert_eq!(cluster.members(cluster.leader()).len(), 3);
+
+    // The control: at the right address the admitted node joins, and serves before it votes.
+    cluster.kill(4);
+    cluster.node(4).start();
+    await_members(&cluster, 4, 4);
+    cluster.client(4).take("k", "u", 1_000);
+    let is_ready = cluster.client(4).get("/readyz").status == 200;
+    assert!(!is_ready || cluster.members(4).contains(&(4, true)));
+}
+
+#[test]
+fn an_old_node_stops_for_good_after_a_recovery_and_joins_once_it_is_empty() {
+    let cluster = TestCluster::start_named();
+    cluster.client(1).take("k", "u", 600_000);
+    cluster.kill_all();
+    let dir = cluster.node(1).data_dir.display().to_string();
+    succeeds(&cluster, &format!("restore --in-place --data-dir {dir}"));
+    cluster.restart(1);
+    let is_refused = || {
+        cluster.node(2).start();
+        let code = cluster.node(2).exit(SOON).and_then(|status| status.code());
+        code == Some(NODE_UNFIT)
+    };
+    assert!(is_refused() && cluster.log_says(2, "is superseded", SOON));
+    cluster.kill(1);
+    assert!(is_refused(), "while the newer cluster is down");
+    assert!(cluster.node(2).data_dir.join("node").exists());
+
+    wipe(&cluster, 2);
+    cluster.node(2).start();
+    cluster.restart(1);
+    await_members(&cluster, 2, 2);
+    assert_eq!(cluster.client(2).waiting("k"), Some(0));
+}
+
+#[test]
+fn a_node_with_the_old_flags_needs_the_right_address_and_later_no_token() {
+    let cluster = TestCluster::prepare();
+    let first = cluster.peer_address(1).to_string();
+    cluster
+        .node(1)
+        .start_with("--initial-cluster", &format!("1={first}"));
+    cluster.await_ready();
+    let token = cluster.admin(1, "POST", "/admin/cluster/tokens", &json!({}));
+    let token_file = cluster.dir().join("join-token");
+    fs::write(&token_file, token.text("token")).unwrap();
+    // Starts a node without the flags of an initial member.
+    let start = |id: u64, peer: &str, more: &[(&str, &str)]| {
+        let dir = cluster.dir();
+        let mut arguments = vec!["serve".into()];
+        for (flag, value) in [
+            ("--data-dir", cluster.node(id).data_dir.clone().into()),
+            ("--listen", cluster.node(id).http.to_string().into()),
+            ("--peer-listen", peer.into()),
+            ("--cluster-secret-file", dir.join("cluster-secret").into()),
+        ] {
+            arguments.extend::<[OsString; 2]>([flag.into(), value]);
+        }
+        arguments.extend(more.iter().flat_map(|(a, b)| [a.into(), b.into()]));
+        let own = cluster.node(id);
+        let node = NodeProcess::new(
+            id,
+            own.http,
+            own.data_dir.clone(),
+            own.log.clone(),
+            arguments,
+        );
+        node.start();
+        node
+    };
+    let second = cluster.peer_address(2).to_string();
+    let join = [
+        ("--join", first.as_str()),
+        ("--join-token-file", token_file.to_str().unwrap()),
+    ];
+    let wrong = start(
+        2,
+        &second,
+        &[join[0], join[1], ("--advertise-peer", "127.0.0.1:1")],
+    );
+    assert!(cluster.log_says(2, "cannot reach this node at", SOON));
+    assert_eq!(cluster.members(1).len(), 1);
+    wrong.kill();
+    let joined = start(2, &second, &join);
+    await_members(&cluster, 2, 2);
+
+    // Both nodes move, and the token is deleted. Only --join has a new address.
+    joined.kill();
+    cluster.kill(1);
+    fs::remove_file(&token_file).unwrap();
+    let [first, second] = [3, 4].map(|id| cluster.peer_address(id).to_string());
+    let listed = format!("1={first}");
+    let one = start(
+        1,
+        &first,
+        &[("--node-id", "1"), ("--initial-cluster", &listed)],
+    );
+    let two = start(2, &second, &[("--join", &first), join[1]]);
+    until("node 2 has a leader", SOON, || {
+        cluster.status(2)?["leader"].as_u64()
+    });
+    one.kill();
+    two.kill();
+}
