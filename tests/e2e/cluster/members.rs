@@ -146,7 +146,7 @@ fn a_node_follows_a_leader_that_joined_while_it_was_away() {
     assert_eq!(cluster.client(other).waiting("k"), Some(0));
 }
 
-/// Two empty disks are a majority. They would grant the lock again, with the same fencing token.
+/// Two empty disks are a majority. They would grant the lock again.
 #[test]
 fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down() {
     let cluster = TestCluster::start();
@@ -171,7 +171,7 @@ fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down
     // The control: with a third empty disk, the same two processes do bootstrap a cluster.
     start_empty(3);
     cluster.await_ready();
-    assert_eq!(cluster.client(1).take("k", "second", 1_000).token(), token);
+    assert!(cluster.client(1).take("k", "second", 1_000).token() > token);
 }
 
 #[test]
@@ -258,14 +258,13 @@ fn a_failed_replacement_does_not_cost_the_old_voter() {
         "/admin/cluster/tokens",
         &json!({ "replaces": old }),
     );
-    let mut unreachable = evermind();
-    unreachable.env("EVERMIND_ADVERTISE_PEER", "127.0.0.1:1");
-    cluster.node(4).start_joining_as(
-        unreachable,
-        &cluster.peer_address(leader).to_string(),
-        &token.text("token"),
-    );
+    let through = cluster.peer_address(leader).to_string();
+    cluster
+        .node(4)
+        .start_joining(&through, &token.text("token"));
     assert!(cluster.log_says(4, "joined the cluster", SOON));
+    // Before it has kept up for the 10 s that make it a voter.
+    cluster.kill(4);
     for wanted in [
         json!({ "role": "leaving" }),
         json!({ "role": "learner" }),
