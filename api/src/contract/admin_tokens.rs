@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::KeyHash;
 
 use super::secrets::hash;
@@ -27,6 +28,8 @@ pub enum InvalidTokens {
     Weak,
     /// A line is not of the form `TOKEN` or `NAME TOKEN`, with a name of up to 64 characters.
     Line,
+    /// A hash is not `sha256:` and 64 hexadecimal digits.
+    Hash,
     /// Two lines have the same name or the same token.
     Duplicate,
 }
@@ -42,6 +45,7 @@ impl fmt::Display for InvalidTokens {
                 f,
                 "each line must be `TOKEN` or `NAME TOKEN`, with a name of up to {NAME_CHARS_MAX} characters"
             ),
+            Self::Hash => f.write_str("a hash must be `sha256:` and 64 hexadecimal digits"),
             Self::Duplicate => f.write_str("names and tokens must be unique"),
         }
     }
@@ -53,6 +57,37 @@ impl AdminTokens {
     /// # Errors
     /// If there is no token, or any token is invalid. The error never quotes the input.
     pub fn parse(text: &str) -> Result<Self, InvalidTokens> {
+        Self::parse_with(text, |token| {
+            let hashed = is_strong(token).then(|| hash(token.as_bytes()));
+            hashed.ok_or(InvalidTokens::Weak)
+        })
+    }
+
+    /// Parses one `sha256:HEX` or `name sha256:HEX` line for each token, where `HEX` is the SHA-256
+    /// of the token. The strength of such a token cannot be checked.
+    ///
+    /// # Errors
+    /// If there is no line, or any line is invalid. The error never quotes the input.
+    pub fn parse_hashes(text: &str) -> Result<Self, InvalidTokens> {
+        Self::parse_with(text, |word| {
+            let digits = word.strip_prefix("sha256:");
+            let bytes = digits.and_then(|hex| HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok());
+            let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
+            bytes.map(KeyHash).ok_or(InvalidTokens::Hash)
+        })
+    }
+
+    /// Returns the tokens of both lists. A token that is in both has its name from this list.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
+
+    fn parse_with(
+        text: &str,
+        to_hash: impl Fn(&str) -> Result<KeyHash, InvalidTokens>,
+    ) -> Result<Self, InvalidTokens> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let mut tokens: Vec<(Arc<str>, KeyHash)> = Vec::new();
         for line in lines {
@@ -62,10 +97,7 @@ impl AdminTokens {
                 [name, token] if name.len() <= NAME_CHARS_MAX && is_visible(name) => (name, token),
                 _ => return Err(InvalidTokens::Line),
             };
-            if !is_strong(token) {
-                return Err(InvalidTokens::Weak);
-            }
-            let token = hash(token.as_bytes());
+            let token = to_hash(token)?;
             if tokens
                 .iter()
                 .any(|(other, known)| &**other == name || *known == token)
@@ -117,6 +149,25 @@ mod tests {
         assert_eq!(one.name_of(OTHER.as_bytes()), None);
         let two = AdminTokens::parse(&format!("alice {STRONG}\n\nbob  {OTHER}")).unwrap();
         assert_eq!(two.name_of(OTHER.as_bytes()).unwrap().as_ref(), "bob");
+    }
+
+    #[test]
+    fn a_hash_accepts_its_token_and_is_no_token_itself() {
+        let word = format!(
+            "sha256:{}",
+            HEXLOWER_PERMISSIVE.encode(&hash(STRONG.as_bytes()).0)
+        );
+        let hashed = AdminTokens::parse_hashes(&format!("alice {word}")).unwrap();
+        let both = hashed.and(AdminTokens::parse(OTHER).unwrap());
+        assert_eq!(both.name_of(STRONG.as_bytes()).unwrap().as_ref(), "alice");
+        assert_eq!(both.name_of(OTHER.as_bytes()).unwrap().as_ref(), "admin");
+        assert_eq!(both.name_of(word.as_bytes()), None);
+        for wrong in [STRONG, &word[..69], &word[7..], "sha256:"] {
+            assert_eq!(
+                AdminTokens::parse_hashes(wrong).unwrap_err(),
+                InvalidTokens::Hash
+            );
+        }
     }
 
     #[test]
