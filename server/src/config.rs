@@ -2,57 +2,53 @@
 
 mod initial_cluster;
 mod listen_address;
+mod local_node;
+mod place;
+mod tls_source;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use evermind_api::{AdminTokens, MetricsAccess, Origin, SecretKind, hash};
-use evermind_lock::command::{KeyHash, NodeId};
-use evermind_lock::member::Role;
+use evermind_api::{
+    AdminTokens, BOOTSTRAP_IDENTITY, MetricsAccess, Origin, chosen_key_fault, hash,
+};
+use evermind_lock::command::KeyHash;
 use evermind_lock::names::IdentityId;
-use evermind_raft::node::JoinConfig;
-use evermind_raft::peer::{JoinToken, LEADER_PREFERENCE_DEFAULT, Secret};
+use evermind_raft::node::Timing;
+use evermind_raft::peer::{LEADER_PREFERENCE_DEFAULT, Secret};
 
-use self::initial_cluster::parse_initial_cluster;
 pub(crate) use self::listen_address::ListenAddress;
+pub use self::local_node::LocalNode;
+use self::place::{Place, default_ip, missing};
+use self::tls_source::tls_source;
 use crate::backup::Schedule;
+use crate::settings::peer_address::{HTTP_PORT, PEER_PORT};
 use crate::settings::rate_limit::RateLimit;
-use crate::settings::{LogFormat, Settings, TimingProfile};
+use crate::settings::{LogFormat, Settings};
 use crate::tls;
 use evermind_process::exit::Failure;
 
-const LISTEN: &str = "127.0.0.1:7600";
-const PEER_LISTEN: &str = "127.0.0.1:7610";
 const GLOBAL_PREFIX: &str = "Evermind";
 const SECRET_BYTES_MIN: usize = 16;
-/// The identity (lock namespace) of the API key given with `--bootstrap-api-key`.
-pub const BOOTSTRAP_IDENTITY: &str = "default";
 const LOG_LEVEL: &str = "info";
 
 #[allow(clippy::struct_excessive_bools, reason = "independent on/off settings")]
 pub(crate) struct ServeConfig {
-    /// The value of `--node-id`; `None` with `--join`, because the cluster then assigns the id.
-    pub(crate) node_id: Option<NodeId>,
+    pub(crate) place: Place,
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: ListenAddress,
     pub(crate) peer_listen: ListenAddress,
-    /// The peer address advertised to other nodes, as `host:port`.
-    pub(crate) advertise_peer: String,
     advertise_http: Option<String>,
     pub(crate) region: String,
-    pub(crate) timing: TimingProfile,
+    pub(crate) timing: Timing,
     pub(crate) leader_preference: u8,
     pub(crate) replace_dead_after: Option<Duration>,
     pub(crate) auto_level_after: Option<Duration>,
-    pub(crate) initial_cluster: BTreeMap<NodeId, String>,
-    pub(crate) bootstraps: bool,
-    pub(crate) join: Option<JoinConfig>,
     pub(crate) cluster_secret: Option<Secret>,
-    pub(crate) tls: Option<tls::Files>,
+    pub(crate) tls: Option<tls::Source>,
     pub(crate) insecure_http: bool,
     pub(crate) insecure_peers: bool,
     pub(crate) global_prefix: String,
@@ -78,37 +74,19 @@ impl ServeConfig {
             join_token,
             metrics_token,
         ] = settings.read_secrets()?;
-        let data_dir = required(
-            settings.data_dir,
-            "--data-dir",
-            "--data-dir /var/lib/evermind",
-        )?;
+        let data_dir = settings
+            .data_dir
+            .take()
+            .ok_or_else(|| missing("--data-dir"))?;
         let cluster_secret = cluster_secret.as_deref().map(parse_secret).transpose()?;
-        let tls = tls_files(settings.tls_cert, settings.tls_key, settings.tls_ca)?;
+        let tls = tls_source(&settings)?;
         let insecure_http = settings.insecure_http.unwrap_or_default();
         let insecure_peers = settings.insecure_peers.unwrap_or_default();
-        let listen = settings.listen.unwrap_or_else(|| LISTEN.to_owned());
-        let peer_listen = (settings.peer_listen).unwrap_or_else(|| PEER_LISTEN.to_owned());
-        let Place {
-            node_id,
-            initial_cluster,
-            join,
-            advertise_peer,
-        } = match &settings.join {
-            Some(members) => Place {
-                node_id: None,
-                initial_cluster: BTreeMap::new(),
-                join: Some(join_config(members, join_token, settings.learner)?),
-                advertise_peer: joiner_address(settings.advertise_peer, &peer_listen)?,
-            },
-            None => initial_member(
-                settings.node_id,
-                settings.initial_cluster,
-                settings.advertise_peer,
-            )?,
-        };
-        let listen = ListenAddress::resolve("--listen", listen)?;
-        let peer_listen = ListenAddress::resolve("--peer-listen", peer_listen)?;
+        let place = Place::new(&settings, join_token)?;
+        let ip = default_ip(&settings)?;
+        let listen = ListenAddress::new("--listen", settings.listen, (ip, HTTP_PORT))?;
+        let peer_listen =
+            ListenAddress::new("--peer-listen", settings.peer_listen, (ip, PEER_PORT))?;
         for (address, insecure, is_insecure) in [
             (&listen, "--insecure-http", insecure_http),
             (&peer_listen, "--insecure-peers", insecure_peers),
@@ -118,43 +96,37 @@ impl ServeConfig {
                 return Err(Failure::usage(format!(
                     "{flag} {address} is reachable from other machines, which requires a cluster secret"
                 ))
-                .hint("create one with `openssl rand -hex 32 > cluster-secret` and give it to every node with --cluster-secret-file"));
+                .hint("use the file of `evermind init`, or give every node the same random --cluster-secret-file"));
             }
             if tls.is_none() && !is_insecure && !address.is_loopback() {
                 return Err(Failure::usage(format!(
                     "{flag} {address} is reachable from other machines, which requires TLS"
                 ))
                 .hint(format!(
-                    "create certificates with `evermind tls init` and set --tls-cert, --tls-key \
-                     and --tls-ca; or, on a trusted network, set {insecure}"
+                    "use the file of `evermind init`, or set --tls-cert, --tls-key and --tls-ca; \
+                     or, on a trusted network, set {insecure}"
                 )));
             }
         }
         let metrics = metrics_access(metrics_token.as_deref(), &listen)?;
         Ok(Self {
-            node_id,
+            place,
             data_dir,
             listen,
             peer_listen,
-            advertise_peer,
             advertise_http: settings.advertise_http,
             region: checked_region(settings.region)?,
-            timing: settings.timing.unwrap_or_default(),
+            timing: settings.timing.unwrap_or_default().numbers(),
             leader_preference: leader_preference(settings.leader_preference)?,
             replace_dead_after: settings.replace_dead_after.map(|after| after.0),
             auto_level_after: settings.auto_level_after.map(|after| after.0),
-            initial_cluster,
-            bootstraps: settings.found.unwrap_or_default(),
-            join,
             cluster_secret,
             tls,
             insecure_http,
             insecure_peers,
             global_prefix: checked_prefix(settings.global_prefix)?,
             bootstrap_key: bootstrap_key.as_deref().map(hashed_key).transpose()?,
-            admin_token: (admin_token.as_deref())
-                .map(|text| parse_tokens("admin-token", text))
-                .transpose()?,
+            admin_token: admin_tokens(admin_token.as_deref(), settings.admin_token_hash)?,
             metrics,
             audit_log: settings.audit_log,
             rate_limit: settings.rate_limit,
@@ -175,10 +147,12 @@ impl ServeConfig {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// Returns the URL advertised to clients. `listen` is the bound address of the HTTP listener.
+    /// Returns the URL advertised to clients. `listen` is the bound address of the HTTP listener,
+    /// and `peer` the advertised peer address.
     pub(crate) fn advertise_http(
         &self,
         listen: SocketAddr,
+        peer: &str,
         parse_url: fn(&str) -> Result<String, String>,
     ) -> Result<String, Failure> {
         match &self.advertise_http {
@@ -186,96 +160,16 @@ impl ServeConfig {
                 Failure::usage(format!("--advertise-http: {error}"))
                     .hint("example: --advertise-http http://n1:7600")
             }),
-            // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess.
-            None if listen.ip().is_unspecified() => {
-                let host = self.advertise_peer.rsplit_once(':');
+            // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess, and
+            // the certificate of a node with seeds covers it.
+            None if listen.ip().is_unspecified() || self.place.is_seeded() => {
+                let host = peer.rsplit_once(':');
                 let host = host.map_or("", |(host, _)| host);
                 Ok(format!("{}://{host}:{}", self.scheme(), listen.port()))
             }
             None => Ok(format!("{}://{listen}", self.scheme())),
         }
     }
-}
-
-/// A node's id and peer address, and the cluster that it bootstraps or joins.
-struct Place {
-    node_id: Option<NodeId>,
-    initial_cluster: BTreeMap<NodeId, String>,
-    join: Option<JoinConfig>,
-    advertise_peer: String,
-}
-
-fn initial_member(
-    node_id: Option<u64>,
-    initial_cluster: Option<String>,
-    advertise_peer: Option<String>,
-) -> Result<Place, Failure> {
-    let node_id = required(node_id, "--node-id", "--node-id 1")?;
-    if node_id == 0 {
-        return Err(Failure::usage("--node-id starts at 1").hint("example: --node-id 1"));
-    }
-    let example = "--initial-cluster 1=n1:7610,2=n2:7610,3=n3:7610, the same on every node";
-    let initial_cluster = required(initial_cluster, "--initial-cluster", example)?;
-    let initial_cluster = parse_initial_cluster(&initial_cluster)?;
-    let Some(listed) = initial_cluster.get(&node_id).cloned() else {
-        return Err(Failure::usage(format!(
-            "--initial-cluster does not list this node, --node-id {node_id}"
-        ))
-        .hint("list all initial members, including this node"));
-    };
-    Ok(Place {
-        node_id: Some(node_id),
-        initial_cluster,
-        join: None,
-        // A node may change its address: it tells its peers the new one.
-        advertise_peer: advertise_peer.unwrap_or(listed),
-    })
-}
-
-fn join_config(
-    members: &[String],
-    token: Option<String>,
-    learner: Option<bool>,
-) -> Result<JoinConfig, Failure> {
-    let token = required(token, "--join-token-file", "--join-token-file join-token")?;
-    let token: JoinToken = token.parse().map_err(|error| {
-        Failure::usage(format!("--join-token: {error}"))
-            .hint("create a join token with `evermind cluster token`")
-    })?;
-    if members.iter().any(|member| !member.contains(':')) {
-        return Err(
-            Failure::usage("--join expects host:port").hint("example: --join n1:7610,n2:7610")
-        );
-    }
-    Ok(JoinConfig {
-        members: members.to_vec(),
-        token,
-        role: if learner.unwrap_or_default() {
-            Role::Learner
-        } else {
-            Role::Voter
-        },
-    })
-}
-
-fn joiner_address(advertised: Option<String>, peer_listen: &str) -> Result<String, Failure> {
-    match advertised {
-        Some(address) => Ok(address),
-        None if peer_listen.starts_with("0.0.0.0:") || peer_listen.starts_with("[::]:") => Err(
-            Failure::usage("--advertise-peer is required with --join").hint(
-                "set the address at which the other nodes reach this one: --advertise-peer n4:7610",
-            ),
-        ),
-        None => Ok(peer_listen.to_owned()),
-    }
-}
-
-fn required<T>(value: Option<T>, flag: &str, example: &str) -> Result<T, Failure> {
-    value.ok_or_else(|| {
-        Failure::usage(format!("{flag} is required")).hint(format!(
-            "example: {example}; to start a local cluster without flags, run `evermind dev`"
-        ))
-    })
 }
 
 /// Parses a cluster secret: one line, or two during a rotation.
@@ -293,25 +187,6 @@ fn parse_secret(text: &str) -> Result<Secret, Failure> {
         [first, second] => Ok(Secret::new(first.as_bytes()).or(second.as_bytes())),
         _ => Err(Failure::usage("--cluster-secret has more than two lines")
             .hint("put the secret on line 1; during a rotation, put the other accepted secret on line 2")),
-    }
-}
-
-fn tls_files(
-    certificate: Option<PathBuf>,
-    key: Option<PathBuf>,
-    authorities: Option<PathBuf>,
-) -> Result<Option<tls::Files>, Failure> {
-    match (certificate, key, authorities) {
-        (None, None, None) => Ok(None),
-        (Some(certificate), Some(key), Some(authorities)) => Ok(Some(tls::Files {
-            certificate,
-            key,
-            authorities,
-        })),
-        _ => Err(
-            Failure::usage("--tls-cert, --tls-key and --tls-ca must be set together")
-                .hint("set all three; `evermind tls init` creates the files"),
-        ),
     }
 }
 
@@ -348,16 +223,8 @@ fn checked_prefix(text: Option<String>) -> Result<String, Failure> {
 
 /// Validates the bootstrap API key, and returns its hash and identity. The key is never stored.
 fn hashed_key(key: &str) -> Result<(KeyHash, IdentityId), Failure> {
-    let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
-    let fault = if (16..=256).contains(&key.len()) && is_visible {
-        SecretKind::ApiKey
-            .fault(key)
-            .map(|fault| format!(": {fault}"))
-    } else {
-        Some(" must be 16 to 256 visible ASCII characters".to_owned())
-    };
-    if let Some(fault) = fault {
-        return Err(Failure::usage(format!("--bootstrap-api-key{fault}"))
+    if let Some(fault) = chosen_key_fault(key) {
+        return Err(Failure::usage(format!("--bootstrap-api-key: {fault}"))
             .hint("to create one: printf 'evk_%s\\n' \"$(openssl rand -hex 32)\" > api-key"));
     }
     let identity =
@@ -371,6 +238,22 @@ fn parse_tokens(flag: &str, text: &str) -> Result<AdminTokens, Failure> {
             "create one with `openssl rand -hex 32 > {flag}` and use it on every node"
         ))
     })
+}
+
+fn admin_tokens(
+    tokens: Option<&str>,
+    hashes: Option<Vec<String>>,
+) -> Result<Option<AdminTokens>, Failure> {
+    let tokens = tokens
+        .map(|text| parse_tokens("admin-token", text))
+        .transpose()?;
+    let hashes = hashes.filter(|lines| !lines.is_empty());
+    let hashes = hashes.map(|lines| AdminTokens::parse_hashes(&lines.join("\n")));
+    let hashes = hashes.transpose().map_err(|fault| {
+        Failure::usage(format!("--admin-token-hash: {fault}"))
+            .hint("expected `NAME sha256:HEX`, with HEX from: printf %s \"$TOKEN\" | sha256sum")
+    })?;
+    Ok(hashes.into_iter().chain(tokens).reduce(AdminTokens::and))
 }
 
 fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<MetricsAccess, Failure> {

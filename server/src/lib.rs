@@ -20,9 +20,10 @@ mod settings;
 mod shutdown;
 pub mod tls;
 
-pub use self::config::BOOTSTRAP_IDENTITY;
+pub use self::config::LocalNode;
 pub use self::disk_space::free_bytes;
 pub use self::open_files::connections_max;
 pub use self::serve::{Args, Environment, run};
+pub use self::settings::peer_address::{HTTP_PORT, PEER_PORT, PeerAddress, TlsName};
 pub use self::settings::rate_limit::RateLimit;
 pub use self::settings::unknown_variables::check as check_variables;

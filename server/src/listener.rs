@@ -64,6 +64,10 @@ fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
     } else {
         TcpSocket::new_v6()
     }?;
+    if address.is_ipv6() && address.ip().is_unspecified() {
+        // The system's default may exclude IPv4.
+        setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+    }
     // Without this the port would stay busy for a minute after a restart.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;

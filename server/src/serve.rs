@@ -1,47 +1,58 @@
 //! `evermind serve`: one node of a cluster.
 
-use std::path::Path;
-use std::process::ExitCode;
+mod own_address;
+mod start;
+
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use clap::ArgMatches;
 use evermind_api::{Access, App, Gauges, Limits};
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
-use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, StopReason};
-use evermind_raft::peer::{Connect, Plain, Wrap};
+use evermind_raft::node::{LogKept, StopReason, Waiting};
+use evermind_raft::peer::Connect;
+use futures_util::FutureExt as _;
 use nix::sys::stat::{Mode, umask};
 
+use self::start::Start;
+use crate::at_least::AtLeast;
 use crate::audit_file::JsonLines;
 use crate::config::ServeConfig;
 use crate::settings::{Settings, layers};
-use crate::tls::{Credentials, HttpListener, PeerTls};
+use crate::tls::{Credentials, HttpListener, Source};
 use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
 
 /// Run one node of a cluster
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Every flag can also be set by an environment variable (EVERMIND_NODE_ID for --node-id;\n\
-    EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (node-id = 1).\n\
+    after_help = "Every flag can also be set by an environment variable (EVERMIND_DATA_DIR for --data-dir;\n\
+    EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (data-dir = \"…\").\n\
     Flags override variables, and variables override the file. An unknown variable that starts\n\
-    with EVERMIND_ is an error.\n\n\
-    To start a cluster on three machines, run this on each, with its own --node-id. Add --found on\nexactly one of them to bootstrap the cluster:\n  \
-    evermind serve --node-id 1 --data-dir /var/lib/evermind \\\n    \
-    --listen 0.0.0.0:7600 --peer-listen 0.0.0.0:7610 \\\n    \
-    --initial-cluster 1=n1:7610,2=n2:7610,3=n3:7610 \\\n    \
-    --cluster-secret-file /etc/evermind/secret --bootstrap-api-key-file /etc/evermind/api-key \\\n    \
-    --admin-token-file /etc/evermind/admin-token \\\n    \
-    --tls-cert /etc/evermind/node-1.crt --tls-key /etc/evermind/node-1.key --tls-ca /etc/evermind/ca.crt"
+    with EVERMIND_ is an error. A node with the deprecated flags, or with a loopback address as its\n\
+    name, listens only on loopback by default.\n\n\
+    To start a cluster on three machines:\n  \
+    evermind init a.example b.example c.example  # writes node.toml; copy it to each machine\n  \
+    evermind serve --config node.toml            # on each machine\n  \
+    evermind cluster bootstrap                   # once, where you ran init"
 )]
 pub struct Args {
+    /// TOML configuration file, as from `evermind init`; its keys are the flag names
+    #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     settings: Settings,
-    /// TOML configuration file; its keys are the flag names
-    #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
-    config: Option<std::path::PathBuf>,
+    /// For tests: lifetime of the certificates that the node issues for itself
+    #[arg(long, hide = true, value_name = "TIME")]
+    certificate_lifetime: Option<AtLeast<3>>,
     /// Stop immediately when stdin closes, so that a node does not outlive `evermind dev`
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
+    /// For `evermind dev`: bootstrap a single node without waiting for peers of an earlier cluster
+    #[arg(long, hide = true)]
+    no_former_peers: bool,
     /// For tests: log size that triggers a snapshot
     #[arg(long, hide = true, value_name = "BYTES", default_value_t = LogKept::default().bytes)]
     log_bytes_kept: u64,
@@ -64,8 +75,17 @@ pub struct Environment {
 /// are invalid, the node cannot start, or a fatal error stops it.
 pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<ExitCode, Failure> {
     let mut settings = layers::settings(flags, args.config.as_deref(), &environment.cli)?;
-    let exposed_files = settings.exposed_files();
-    let config = ServeConfig::new(settings)?;
+    settings.read_data_dir();
+    let exposed_files = settings.exposed_files(args.config.clone());
+    let mut config = ServeConfig::new(settings)?;
+    if let (Some(Source::SelfIssued(own)), Some(lifetime)) =
+        (&mut config.tls, args.certificate_lifetime)
+    {
+        own.lifetime = lifetime.0;
+    }
+    if args.no_former_peers {
+        config.timing.listen_alone = std::time::Duration::ZERO;
+    }
     older_copy::check(&config.data_dir)?;
     logging::start(config.log_format, &config.log_level)?;
     for file in exposed_files {
@@ -99,11 +119,31 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
         bytes: args.log_bytes_kept,
         entries: args.log_entries_kept,
     };
+    // Now, because an upgrade may replace the file while the node runs.
+    let program = std::env::current_exe();
     // Tasks that still run may be dropped: everything that was acknowledged is on disk.
-    run_with_workers(
+    let ended = run_with_workers(
         config.worker_threads,
         serve(config, environment, log_kept, connections_max),
-    )?
+    )??;
+    if ended == Ended::Stopped {
+        return Ok(ExitCode::SUCCESS);
+    }
+    // The process keeps its id, so a supervisor sees no failure. All files and sockets are closed.
+    let error = match program {
+        Ok(program) => Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .exec(),
+        Err(error) => error,
+    };
+    Err(Failure::new(format!("cannot restart the node: {error}")).hint("start the node again"))
+}
+
+#[derive(PartialEq, Eq)]
+enum Ended {
+    Stopped,
+    /// The node must start again, in a new process image.
+    Restarts,
 }
 
 async fn serve(
@@ -111,7 +151,7 @@ async fn serve(
     environment: Environment,
     log_kept: LogKept,
     connections_max: usize,
-) -> Result<ExitCode, Failure> {
+) -> Result<Ended, Failure> {
     let mut signals = shutdown::StopSignals::new()?;
     let gauges = Arc::new(Gauges::default());
     let credentials = config.tls.clone().map(Credentials::open).transpose()?;
@@ -119,49 +159,33 @@ async fn serve(
     let audit_file = config.audit_log.clone().map(JsonLines::create);
     let audit_file = audit_file.transpose()?;
     let listener = listener::for_clients(&config.listen)?;
-    let peer_listener = listener::bind(&config.peer_listen)?;
     let bound = listener.local_addr();
     let bound = bound.map_err(|error| Failure::new(error.to_string()))?;
-    let advertise_http = config.advertise_http(bound, environment.parse_url)?;
     let mut listener = HttpListener::new(listener, credentials.as_ref(), config.insecure_http)?;
-    let peer_security = peer_security(credentials, config.insecure_peers, &gauges);
-    tracing::info!(
-        node_id = config.node_id,
-        data_dir = %config.data_dir.display(),
-        http = %advertise_http,
-        peer = %config.advertise_peer,
-        version = env!("CARGO_PKG_VERSION"),
-        connections_max,
-        "starting"
-    );
-    let disk_space = disk_space::watch(config.data_dir.clone(), Arc::clone(&gauges));
-    let node_config = NodeConfig {
-        node_id: config.node_id,
-        data_dir: config.data_dir.clone(),
-        peer_listener: Box::new(peer_listener),
-        advertise_peer: config.advertise_peer,
-        advertise_http,
-        region: config.region.clone(),
-        leader_preference: config.leader_preference,
-        replace_dead_after: config.replace_dead_after,
-        auto_level_after: config.auto_level_after,
-        initial_cluster: config.initial_cluster,
-        bootstraps: config.bootstraps,
-        join: config.join,
-        cluster_secret: config.cluster_secret,
-        peer_security,
-        global_prefix: config.global_prefix,
-        bootstrap_key: config.bootstrap_key,
+    let waiting = Waiting::default();
+    let start = Start {
+        config: &config,
+        credentials,
+        gauges: &gauges,
+        connector: environment.connector,
+        parse_url: environment.parse_url,
+        waiting: waiting.clone(),
+        bound,
         log_kept,
+        connections_max,
     };
+    let starting = evermind_api::serve_starting(&mut listener, waiting, config.admin_token.clone());
     let node = tokio::select! {
-        node = Node::start(node_config, environment.connector, config.timing.numbers()) => node.map_err(|error| not_started(&error))?,
-        () = signals.next() => return Ok(ExitCode::SUCCESS),
-        () = evermind_api::serve_starting(&mut listener) => unreachable!("`serve_starting` never returns"),
+        node = start.run() => node?,
+        () = signals.next() => return Ok(Ended::Stopped),
+        () = starting => unreachable!("`serve_starting` never returns"),
     };
     let (close, closed) = tokio::sync::oneshot::channel::<()>();
     tracing::info!("serving");
-    tokio::spawn(disk_space);
+    tokio::spawn(disk_space::watch(
+        config.data_dir.clone(),
+        Arc::clone(&gauges),
+    ));
     if let Some(schedule) = config.backups {
         tokio::spawn(schedule.run(node.clone(), Arc::clone(&gauges)));
     }
@@ -183,7 +207,17 @@ async fn serve(
     let mut server = tokio::spawn(evermind_api::serve(listener, app, closed));
     tokio::select! {
         () = signals.next() => {}
-        reason = node.stopped() => return Err(stopped(&reason, &config.data_dir)),
+        reason = node.stopped() => {
+            if !reason.restarts() {
+                return Err(stopped(&reason, &config.data_dir));
+            }
+            // The new process image would not see a signal that has already arrived.
+            if signals.next().now_or_never().is_some() {
+                return Ok(Ended::Stopped);
+            }
+            tracing::warn!(%reason, "restarting");
+            return Ok(Ended::Restarts);
+        }
         ended = &mut server => {
             let why = ended.map_or_else(|error| error.to_string(), |()| "unexpected exit".to_owned());
             return Err(Failure::new(format!("the HTTP server has stopped: {why}"))
@@ -208,32 +242,7 @@ async fn serve(
         }
         () = signals.next() => tracing::warn!("stopped immediately on the second signal"),
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn peer_security(
-    credentials: Option<Arc<Credentials>>,
-    allows_plain: bool,
-    gauges: &Arc<Gauges>,
-) -> Arc<dyn Wrap> {
-    match credentials {
-        Some(credentials) => {
-            tokio::spawn(Arc::clone(&credentials).watch(Arc::clone(gauges)));
-            Arc::new(PeerTls::new(credentials, allows_plain))
-        }
-        None => Arc::new(Plain),
-    }
-}
-
-fn not_started(error: &StartError) -> Failure {
-    let hint = error.hint().unwrap_or_else(|| {
-        "fix the error above and start the node again; other nodes are not affected".to_owned()
-    });
-    let failure = Failure::caused_by("the node cannot start", error).hint(hint);
-    if error.needs_operator() {
-        return failure.code(NODE_UNFIT);
-    }
-    failure
+    Ok(Ended::Stopped)
 }
 
 fn stopped(reason: &StopReason, data_dir: &Path) -> Failure {

@@ -1,6 +1,8 @@
 //! The settings of a node, before they are validated.
 
+mod file;
 pub(crate) mod layers;
+pub(crate) mod peer_address;
 pub(crate) mod rate_limit;
 pub(crate) mod unknown_variables;
 
@@ -12,59 +14,43 @@ use evermind_api::Origin;
 use evermind_process::exit::{Failure, OTHER};
 use evermind_process::secret;
 use evermind_raft::node::Timing;
+use evermind_storage::data_dir::DataDir;
+use evermind_storage::disk::RealDisk;
 use serde::Deserialize;
 
+use self::peer_address::{PeerAddress, TlsName};
 use self::rate_limit::RateLimit;
 use crate::at_least::AtLeast;
 use crate::backup::Every;
+
+const DEPRECATED: &str = "Deprecated (use `evermind init` and `evermind cluster bootstrap`)";
 
 /// The settings from flags, environment variables and the configuration file. All are optional,
 /// because each layer may set only some. `ServeConfig` checks for required settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Unique node id, starting at 1; never reuse an id with another data directory
-    #[arg(long, value_name = "N")]
-    pub(crate) node_id: Option<u64>,
+    /// Nodes to ask for the cluster; a DNS name may resolve to several [default port: 7610]
+    #[arg(long, value_name = "HOST[:PORT],…", value_delimiter = ',')]
+    pub(crate) seeds: Option<Vec<PeerAddress>>,
+    /// Name of this node: a DNS name or an IP address [default: the advertised host]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<String>,
     /// Directory for the log and state of this node; created if missing
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Listen address for HTTP clients [default: 127.0.0.1:7600]
+    /// Listen address for HTTP clients [default: port 7600 of all interfaces]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Listen address for peer traffic [default: 127.0.0.1:7610]
+    /// Listen address for peer traffic [default: the advertised port of all interfaces]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) peer_listen: Option<String>,
-    /// Peer address to advertise to other nodes [default: from --initial-cluster]
+    /// Peer address to advertise to other nodes [default: the seed that is this machine]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise_peer: Option<String>,
-    /// URL to advertise to clients [default: from --listen]
+    /// URL to advertise to clients [default: the advertised host, and the port of --listen]
     #[arg(long, value_name = "URL")]
     pub(crate) advertise_http: Option<String>,
-    /// Initial members, identical on every node: 1=host:port,2=host:port,3=host:port
-    #[arg(long, value_name = "ID=HOST:PORT,…")]
-    pub(crate) initial_cluster: Option<String>,
-    /// Bootstrap a new cluster; set on one initial member. Ignored once the node is initialised
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) found: Option<bool>,
-    /// Peer addresses of one or more members of the cluster to join; ignored once the node is
-    /// initialised
-    #[arg(
-        long,
-        value_name = "HOST:PORT,…",
-        value_delimiter = ',',
-        verbatim_doc_comment
-    )]
-    pub(crate) join: Option<Vec<String>>,
-    /// Token for --join, from `evermind cluster token`; prefer --join-token-file
-    #[arg(long, value_name = "TOKEN")]
-    pub(crate) join_token: Option<String>,
-    /// File that contains the join token
-    #[arg(long, value_name = "FILE")]
-    pub(crate) join_token_file: Option<PathBuf>,
-    /// Join as a learner, which serves clients but does not vote
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) learner: Option<bool>,
     /// Region label of this node, up to 64 visible ASCII characters; shown by `evermind cluster`
     /// and in the Evermind-Region response header
     #[arg(long, value_name = "NAME", verbatim_doc_comment)]
@@ -91,7 +77,16 @@ pub(crate) struct Settings {
     /// File that contains the cluster secret; to rotate it, add a second accepted secret on line 2
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_secret_file: Option<PathBuf>,
-    /// TLS certificate for client and peer connections; see `evermind tls init`
+    /// Trusted CA certificates, as PEM text; see `evermind init`
+    #[arg(long, value_name = "PEM", allow_hyphen_values = true)]
+    pub(crate) ca_cert: Option<String>,
+    /// CA key from which the node issues its own certificate, as PEM text; prefer --config
+    #[arg(long, value_name = "PEM", allow_hyphen_values = true)]
+    pub(crate) ca_key: Option<String>,
+    /// More names for the certificate that the node issues, such as a load balancer
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(crate) tls_names: Option<Vec<TlsName>>,
+    /// TLS certificate from your own CA, for clients and peers; overrides --ca-cert and --ca-key
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// Private key of the TLS certificate
@@ -122,6 +117,9 @@ pub(crate) struct Settings {
     /// File that contains the admin token, or one `name token` line per operator
     #[arg(long, value_name = "FILE")]
     pub(crate) admin_token_file: Option<PathBuf>,
+    /// Hash of an admin token, as `[NAME ]sha256:HEX`; repeatable; adds to --admin-token
+    #[arg(long, value_name = "HASH,…", value_delimiter = ',')]
+    pub(crate) admin_token_hash: Option<Vec<String>>,
     /// Token that grants access only to /metrics: at least 32 visible ASCII characters; prefer
     /// --metrics-token-file [default: /metrics is open on loopback, otherwise disabled]
     #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
@@ -144,7 +142,7 @@ pub(crate) struct Settings {
     /// Allowed CORS origin; repeatable; * allows any [default: none]
     #[arg(long, value_name = "SCHEME://HOST[:PORT],…", value_delimiter = ',')]
     pub(crate) cors_origin: Option<Vec<Origin>>,
-    /// Existing directory in which the leader saves scheduled backups [default: no backups]
+    /// Existing directory, or `s3://BUCKET/PREFIX`, for scheduled backups [default: no backups]
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
     /// Interval between scheduled backups, at least 1m [default: 1h]
@@ -162,9 +160,39 @@ pub(crate) struct Settings {
     /// Log level: off, error, warn, info, debug or trace, also per module [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
+    /// Unique node id, starting at 1; never reuse an id with another data directory
+    #[arg(long, help_heading = DEPRECATED, value_name = "N")]
+    pub(crate) node_id: Option<u64>,
+    /// Initial members, identical on every node: 1=host:port,2=host:port,3=host:port
+    #[arg(long, help_heading = DEPRECATED, value_name = "ID=HOST:PORT,…")]
+    pub(crate) initial_cluster: Option<String>,
+    /// Bootstrap a new cluster; set on one initial member. Ignored once the node is initialised
+    #[arg(long, help_heading = DEPRECATED, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) found: Option<bool>,
+    /// Peer addresses of one or more members of the cluster to join; ignored once the node is
+    /// initialised
+    #[arg(long, help_heading = DEPRECATED,
+        value_name = "HOST:PORT,…",
+        value_delimiter = ',',
+        verbatim_doc_comment
+    )]
+    pub(crate) join: Option<Vec<String>>,
+    /// Token for --join, from `evermind cluster token`; prefer --join-token-file
+    #[arg(long, help_heading = DEPRECATED, value_name = "TOKEN")]
+    pub(crate) join_token: Option<String>,
+    /// File that contains the join token
+    #[arg(long, help_heading = DEPRECATED, value_name = "FILE")]
+    pub(crate) join_token_file: Option<PathBuf>,
+    /// Join as a learner, which serves clients but does not vote
+    #[arg(long, help_heading = DEPRECATED, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) learner: Option<bool>,
+    /// True if the data directory belongs to a cluster.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) has_cluster: bool,
 }
 
-/// Returns the environment variable for a flag name, for example `EVERMIND_NODE_ID` for `node-id`.
+/// Returns the environment variable for a flag name, such as `EVERMIND_DATA_DIR` for `data-dir`.
 pub(crate) fn variable(flag: &str) -> String {
     format!("EVERMIND_{}", flag.replace('-', "_").to_uppercase())
 }
@@ -230,6 +258,19 @@ impl Settings {
         Ok(())
     }
 
+    /// Completes the settings from the data directory: a node with data has a name, and needs no
+    /// join token. An unusable directory is reported when the node opens it.
+    pub(crate) fn read_data_dir(&mut self) {
+        let Some(dir) = &self.data_dir else { return };
+        if let Ok(Some(stored)) = DataDir::name_of(&RealDisk, dir) {
+            self.name.get_or_insert_with(|| stored.to_string());
+        }
+        self.has_cluster = matches!(DataDir::cluster_of(&RealDisk, dir), Ok(Some(_)));
+        if self.has_cluster {
+            (self.join_token, self.join_token_file) = (None, None);
+        }
+    }
+
     /// Reads the cluster secret, bootstrap API key, admin token, join token and metrics token.
     pub(crate) fn read_secrets(&mut self) -> Result<[Option<String>; 5], Failure> {
         let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
@@ -244,11 +285,14 @@ impl Settings {
         Ok(texts)
     }
 
-    /// Returns the secret files that other users of this machine can read.
-    pub(crate) fn exposed_files(&mut self) -> Vec<PathBuf> {
+    /// Returns the secret files that other users of this machine can read. `config` is the TOML
+    /// file.
+    pub(crate) fn exposed_files(&mut self, config: Option<PathBuf>) -> Vec<PathBuf> {
+        let has_secret = self.ca_key.is_some() || self.cluster_secret.is_some();
         let key = self.tls_key.clone();
         let files = self.secrets().map(|(_, _, file)| file.clone());
         let files = files.into_iter().flatten().chain(key);
+        let files = files.chain(config.filter(|_| has_secret));
         files
             .filter(|file| secret::is_readable_by_others(file))
             .collect()

@@ -1,28 +1,32 @@
 //! TLS: certificate management, and a node's client and peer connections.
 //!
-//! Each node has one certificate for both clients and peers. It lists the host names that clients
-//! use, and a peer name such as `n3.<cluster>.evermind`. So a node can change its address, but
-//! cannot impersonate another node.
+//! Each node has one certificate for both clients and peers. The node issues it from the CA key in
+//! its settings, or reads it from files. TLS verifies the chain of a peer. The peer handshake then
+//! checks that the certificate covers the peer's name, or has its id as `n3.<cluster>.evermind`.
 
+mod any_name;
 mod authority;
 mod certificate;
 mod chain;
 mod connections;
 mod credentials;
 mod http;
+mod issuer;
 mod loaded;
-mod local;
 mod peers;
+mod source;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;
 
+pub use self::any_name::local_config;
 pub use self::authority::{Authority, FILES};
 pub use self::certificate::Certificate;
 pub use self::chain::{Chain, certificates};
 pub(crate) use self::credentials::Credentials;
-pub use self::credentials::Files;
 pub(crate) use self::http::HttpListener;
+pub use self::issuer::{CertifiedKey, Issuer, new_authority};
 pub use self::loaded::Loaded;
-pub use self::local::local_config;
 pub(crate) use self::peers::PeerTls;
+pub use self::source::Files;
+pub(crate) use self::source::{SelfIssued, Source};

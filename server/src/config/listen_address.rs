@@ -1,22 +1,56 @@
 //! The value of `--listen` or `--peer-listen`.
 
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
 use evermind_process::exit::Failure;
 
 /// An address to listen on. Its host name is resolved only once, so that the check of the security
 /// settings and the listener use the same IP addresses.
+#[derive(Clone)]
 pub(crate) struct ListenAddress {
     pub(crate) flag: &'static str,
     text: String,
+    /// The IP addresses to try, in order.
     pub(crate) resolved: Vec<SocketAddr>,
+    pub(crate) is_default: bool,
 }
 
 impl ListenAddress {
+    /// Resolves the value of `flag`, or uses `default` if there is none.
+    pub(super) fn new(
+        flag: &'static str,
+        text: Option<String>,
+        default: (IpAddr, u16),
+    ) -> Result<Self, Failure> {
+        match text {
+            Some(text) => Self::resolve(flag, text),
+            None => Ok(Self::by_default(flag, default.into())),
+        }
+    }
+
+    /// 0.0.0.0 includes IPv6 here, if the machine has it.
+    fn by_default(flag: &'static str, address: SocketAddr) -> Self {
+        let both = SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()));
+        let both = address.ip().is_unspecified().then_some(both);
+        Self {
+            flag,
+            text: address.to_string(),
+            resolved: both.into_iter().chain([address]).collect(),
+            is_default: true,
+        }
+    }
+
+    /// Changes the port, unless the flag was set.
+    pub(crate) fn set_default_port(&mut self, port: u16) {
+        if let Some(address) = self.resolved.last().filter(|_| self.is_default) {
+            *self = Self::by_default(self.flag, SocketAddr::new(address.ip(), port));
+        }
+    }
+
     /// Resolves `host:port`, and blocks during the DNS lookup. Fails with the exit code for invalid
     /// arguments if the syntax is wrong, and with the general exit code if the lookup fails.
-    pub(super) fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
+    fn resolve(flag: &'static str, text: String) -> Result<Self, Failure> {
         let is_valid = text.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()
         });
@@ -36,6 +70,7 @@ impl ListenAddress {
             flag,
             resolved: resolved.collect(),
             text,
+            is_default: false,
         })
     }
 

@@ -1,3 +1,6 @@
+mod seeds;
+
+use super::initial_cluster::parse_initial_cluster;
 use super::*;
 
 fn settings() -> Settings {
@@ -25,7 +28,7 @@ fn the_defaults_listen_on_loopback() {
     let config = ServeConfig::new(settings()).unwrap();
     assert_eq!(
         [config.listen, config.peer_listen].map(|address| address.to_string()),
-        [LISTEN, PEER_LISTEN]
+        ["127.0.0.1:7600", "127.0.0.1:7610"]
     );
     assert_eq!(config.global_prefix, "Evermind");
     assert!(config.cluster_secret.is_none() && config.tls.is_none());
@@ -168,10 +171,9 @@ fn the_initial_cluster_is_parsed() {
 fn clients_can_connect_to_the_advertised_address() {
     let advertised = |listen: &str, url: Option<&str>| {
         let mut settings = settings();
-        settings.initial_cluster = Some("1=n1:7610".into());
         settings.advertise_http = url.map(str::to_owned);
         let config = ServeConfig::new(settings).unwrap();
-        config.advertise_http(listen.parse().unwrap(), |url| {
+        config.advertise_http(listen.parse().unwrap(), "n1:7610", |url| {
             let valid = url
                 .starts_with("http://")
                 .then(|| url.trim_end_matches('/').to_owned());

@@ -6,8 +6,8 @@ use std::path::Path;
 use clap::{ArgMatches, Args as _};
 use evermind_process::exit::Failure;
 
-use super::unknown_variables;
 use super::{Settings, variable};
+use super::{file, unknown_variables};
 
 pub(crate) fn settings(
     flags: &ArgMatches,
@@ -15,9 +15,14 @@ pub(crate) fn settings(
     cli: &clap::Command,
 ) -> Result<Settings, Failure> {
     unknown_variables::check(std::env::vars_os(), cli)?;
-    let mut settings = file.map(read).transpose()?.unwrap_or_default();
-    settings.override_with(&variables(|name| std::env::var_os(name))?, "environment")?;
+    let mut settings = file_and_variables(file)?;
     settings.override_with(flags, "command line")?;
+    Ok(settings)
+}
+
+pub(crate) fn file_and_variables(path: Option<&Path>) -> Result<Settings, Failure> {
+    let mut settings = path.map(file::read).transpose()?.unwrap_or_default();
+    settings.override_with(&variables(|name| std::env::var_os(name))?, "environment")?;
     Ok(settings)
 }
 
@@ -52,35 +57,12 @@ fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Fail
     })
 }
 
-fn read(path: &Path) -> Result<Settings, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::new(format!(
-            "cannot read {} (--config): {error}",
-            path.display()
-        ))
-        .hint("--config expects a TOML file with lines such as: node-id = 1")
-    })?;
-    parse(&text).map_err(|mut failure| {
-        failure.message = format!("{}: {}", path.display(), failure.message);
-        failure
-    })
-}
-
-fn parse(text: &str) -> Result<Settings, Failure> {
-    let mut settings: Settings = toml::from_str(text).map_err(|error| {
-        Failure::usage(error.to_string().trim_end().to_owned())
-            .hint("use the names of the flags without the leading dashes, for example node-id = 1")
-    })?;
-    settings.check_secrets("file")?;
-    Ok(settings)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::config::ServeConfig;
     use crate::settings::LogFormat;
+    use crate::settings::file::parse;
 
     fn layered(file: &str, pairs: &[(&str, &str)]) -> Result<Settings, Failure> {
         let mut settings = parse(file)?;
@@ -178,29 +160,17 @@ mod tests {
         }
     }
 
-    /// Also checks the settings that are commented out.
     #[test]
-    fn the_example_of_a_file_is_valid() {
-        let example = include_str!("../../../deploy/evermind.toml");
-        let whole = example.lines().map(|line| match line.strip_prefix("# ") {
-            Some(setting) if setting.contains(" = ") => setting,
-            _ => line,
-        });
-        let whole = parse(&whole.collect::<Vec<_>>().join("\n")).unwrap();
-        assert!(whole.admin_token_file.is_some() && whole.log_format.is_some());
-        let mut settings = parse(example).unwrap();
-        settings.cluster_secret = Some("sixteen bytes ok".to_owned());
-        // The systemd unit sets these.
-        (settings.tls_cert, settings.tls_key, settings.tls_ca) =
-            (whole.tls_cert, whole.tls_key, whole.tls_ca);
-        ServeConfig::new(settings).unwrap();
-    }
-
-    #[test]
-    fn an_unknown_field_is_reported_with_its_line() {
-        let error = parse("node-id = 1\nnode_name = 'x'").unwrap_err();
-        assert!(error.message.contains("node_name"), "{}", error.message);
-        assert!(error.message.contains("line 2"), "{}", error.message);
+    fn every_layer_accepts_lists_of_seeds_names_and_hashes() {
+        let variables = from(&[
+            ("EVERMIND_SEEDS", "a.example, [::1]:80"),
+            ("EVERMIND_TLS_NAMES", "*.b.example,10.0.0.1"),
+            ("EVERMIND_ADMIN_TOKEN_HASH", "alice sha256:1,sha256:2"),
+        ]);
+        let file = "seeds = ['a.example:7610', '[::1]:80']\n\
+            tls-names = ['*.b.example', '10.0.0.1']\n\
+            admin-token-hash = ['alice sha256:1', 'sha256:2']";
+        assert_eq!(variables.unwrap(), parse(file).unwrap());
     }
 
     #[test]

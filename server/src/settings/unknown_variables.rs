@@ -10,7 +10,7 @@ use super::{Settings, variable};
 const PREFIX: &str = "EVERMIND_";
 
 /// Accepted `EVERMIND_` variables that do not correspond to a flag.
-const OTHERS: [&str; 12] = [
+const OTHERS: [&str; 11] = [
     "EVERMIND_LOG",
     "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
@@ -18,8 +18,6 @@ const OTHERS: [&str; 12] = [
     "EVERMIND_CA_FILE",
     "EVERMIND_CONTEXTS_FILE",
     "EVERMIND_LICENCE_KEY",
-    // `deploy/keys.sh` reads it in the same image.
-    "EVERMIND_KEYS_DIR",
     // `lock run` and the SDK's `withLock` set these for the command that they run.
     "EVERMIND_LOCK_KEY",
     "EVERMIND_FENCE_FROM",

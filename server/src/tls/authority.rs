@@ -1,38 +1,28 @@
-//! A private certificate authority (CA), stored in a directory.
+//! The CA of the deprecated `evermind tls init`, stored in a directory. Its certificates have node
+//! ids.
 
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SignatureAlgorithm,
-};
-use time::{Duration, OffsetDateTime};
 
 use super::certificate::node_name;
+use super::issuer::{Issuer, new_authority};
 
 /// File names of the CA certificate and key. Nodes and clients need only the certificate.
 pub const FILES: [&str; 2] = ["ca.crt", "ca.key"];
 
-/// The key algorithm, P-256. It signs handshakes several times faster than P-384.
-static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
-const AUTHORITY_VALID: Duration = Duration::days(3_652);
-const NODE_VALID: Duration = Duration::days(365);
-/// Certificates are backdated by this much, for machines whose clock is behind.
-const CLOCK_SLACK: Duration = Duration::hours(1);
-/// Names added to every node certificate, for local connections.
-const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const NODE_VALID: Duration = Duration::from_hours(365 * 24);
 
 /// A CA that can sign node certificates.
 pub struct Authority {
     dir: PathBuf,
-    cluster: String,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer,
 }
 
 impl Authority {
@@ -56,19 +46,11 @@ impl Authority {
             .mode(0o700)
             .create(dir)
             .map_err(|error| unusable(dir, &error))?;
-        let key = KeyPair::generate_for(KEYS).map_err(|error| unmade(&error))?;
-        let mut params = params(cluster, AUTHORITY_VALID);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&key).map_err(|error| unmade(&error))?;
+        let made = new_authority(cluster)?;
         let [crt, secret] = FILES.map(|name| dir.join(name));
-        write(&secret, &key.serialize_pem(), 0o600)?;
-        write(&crt, &certificate.pem(), 0o644)?;
-        Ok(Self {
-            dir: dir.to_owned(),
-            cluster: cluster.to_owned(),
-            issuer: Issuer::new(params, key),
-        })
+        write(&secret, &made.key, 0o600)?;
+        write(&crt, &made.certificate, 0o644)?;
+        Self::open(dir)
     }
 
     /// Opens the CA in `dir`. Fails if `ca.crt` or `ca.key` is unreadable or invalid.
@@ -77,63 +59,36 @@ impl Authority {
             let path = dir.join(name);
             fs::read_to_string(&path).map_err(|error| unusable(&path, &error))
         });
-        let (crt, key) = (crt?, key?);
-        let invalid = |error: &dyn std::fmt::Display| unusable(dir, error);
-        let key = KeyPair::from_pem(&key).map_err(|error| invalid(&error))?;
-        let issuer = Issuer::from_ca_cert_pem(&crt, key).map_err(|error| invalid(&error))?;
-        let der = super::chain::certificates(crt.as_bytes()).map_err(|why| invalid(&why))?;
-        let found = super::certificate::Certificate::read(&der[0]).map_err(|why| invalid(&why))?;
         Ok(Self {
             dir: dir.to_owned(),
-            cluster: found.subject,
-            issuer,
+            issuer: Issuer::read(&crt?, &key?).map_err(|why| unusable(dir, &why))?,
         })
     }
 
     /// Issues a 365-day certificate for `node` and `hosts`, and returns the paths of the
     /// certificate and key, replacing old files. Fails on an invalid host name or an I/O error.
     pub fn sign(&self, node: NodeId, hosts: &[String]) -> Result<[PathBuf; 2], Failure> {
-        let mut names = vec![node_name(node, &self.cluster)];
-        names.extend(hosts.iter().cloned());
-        names.extend(LOCAL.map(str::to_owned));
-        names.dedup();
-        let key = KeyPair::generate_for(KEYS).map_err(|error| unmade(&error))?;
-        let mut params = params(&format!("node {node} of {}", self.cluster), NODE_VALID);
-        let with_names = CertificateParams::new(names).map_err(|error| {
-            Failure::usage(format!("node {node}: {error}"))
-                .hint("expected ID=HOST,…, for example --node 1=a.example,10.0.0.1")
-        })?;
-        params.subject_alt_names = with_names.subject_alt_names;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        params.use_authority_key_identifier_extension = true;
-        let signed = params.signed_by(&key, &self.issuer);
-        let certificate = signed.map_err(|error| unmade(&error))?;
+        let cluster = &self.issuer.certificate.subject;
+        let names = [node_name(node, cluster)].into_iter().chain(hosts.to_vec());
+        let subject = format!("node {node} of {cluster}");
+        let issued = self
+            .issuer
+            .issue(&subject, names, NODE_VALID)
+            .map_err(|error| {
+                Failure::usage(format!("node {node}: {error}"))
+                    .hint("expected ID=HOST,…, for example --node 1=a.example,10.0.0.1")
+            })?;
         let paths = ["crt", "key"].map(|end| self.dir.join(format!("node-{node}.{end}")));
         let owner = FileOwner::to_keep(&paths[1]);
         for path in &paths {
             let _ = fs::remove_file(path);
         }
-        write(&paths[1], &key.serialize_pem(), 0o600)?;
+        write(&paths[1], &issued.key, 0o600)?;
         let given = owner.map_or(Ok(()), |owner| owner.give(&paths[1]));
         given.map_err(|error| unusable(&paths[1], &error))?;
-        write(&paths[0], &certificate.pem(), 0o644)?;
+        write(&paths[0], &issued.certificate, 0o644)?;
         Ok(paths)
     }
-}
-
-fn params(name: &str, valid: Duration) -> CertificateParams {
-    let mut subject = DistinguishedName::new();
-    subject.push(DnType::CommonName, name);
-    let now = OffsetDateTime::now_utc();
-    let mut params = CertificateParams::default();
-    params.not_before = now - CLOCK_SLACK;
-    params.not_after = now + valid;
-    params.distinguished_name = subject;
-    params
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
@@ -153,9 +108,4 @@ fn unusable(path: &Path, why: &dyn std::fmt::Display) -> Failure {
     Failure::new(format!("cannot use {}: {why}", path.display())).hint(
         "`evermind tls init` creates a CA in a new directory; `evermind tls sign` needs that directory's ca.crt and ca.key",
     )
-}
-
-fn unmade(error: &rcgen::Error) -> Failure {
-    Failure::new(format!("cannot create the certificate: {error}"))
-        .hint("check that getrandom(2) is available")
 }

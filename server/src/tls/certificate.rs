@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use data_encoding::HEXUPPER;
 use evermind_lock::command::NodeId;
+use evermind_raft::peer::CertificateNames;
 use humantime::format_rfc3339_seconds;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
@@ -13,7 +14,7 @@ use x509_parser::time::ASN1Time;
 /// Suffix of the DNS name that identifies a node in its certificate. Not a public domain.
 const DOMAIN: &str = ".evermind";
 
-/// Returns the DNS name that identifies a node to its peers.
+/// Returns the DNS name with which `evermind tls sign` identifies a node id.
 pub(super) fn node_name(node: NodeId, cluster: &str) -> String {
     format!("n{node}.{cluster}{DOMAIN}")
 }
@@ -59,15 +60,27 @@ impl Certificate {
         })
     }
 
-    /// Returns the node id and cluster name from the DNS name `n<id>.<cluster>.evermind`, if any.
-    pub(super) fn node(&self) -> Option<(NodeId, &str)> {
-        self.names.iter().find_map(|name| {
+    /// Returns the node id and cluster name of each DNS name `n<id>.<cluster>.evermind`.
+    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.names.iter().filter_map(|name| {
             let (node, cluster) = name
                 .strip_suffix(DOMAIN)?
                 .strip_prefix('n')?
                 .split_once('.')?;
             Some((node.parse().ok()?, cluster))
         })
+    }
+
+    /// Returns the names of this certificate, as the node with the certificate `own` sees them. If
+    /// `own` has cluster names, the node ids of other clusters are left out.
+    pub(super) fn names_for(&self, own: &Self) -> CertificateNames {
+        let clusters: Vec<&str> = own.nodes().map(|(_, cluster)| cluster).collect();
+        let nodes = self.nodes();
+        let nodes = nodes.filter(|(_, cluster)| clusters.is_empty() || clusters.contains(cluster));
+        CertificateNames {
+            names: self.names.clone(),
+            node_ids: nodes.map(|(node, _)| node).collect(),
+        }
     }
 
     /// Returns the end of the validity period in RFC 3339 format.

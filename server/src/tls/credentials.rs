@@ -1,7 +1,6 @@
-//! A node's certificate, key and CA certificates, reloaded from their files.
+//! A node's certificate, key and CA certificates, which are replaced while it runs.
 
-use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use evermind_api::Gauges;
@@ -13,49 +12,41 @@ use tokio::time::{Instant, sleep};
 
 use super::connections::{Connections, PeerChain};
 use super::loaded::{Loaded, load};
+use super::source::Source;
 
-/// Interval for reloading the TLS files, which a certificate manager may replace at any time.
-const READ_EVERY: Duration = Duration::from_mins(1);
 /// A certificate that expires within this time causes a daily warning.
 const WARN_BEFORE: Duration = Duration::from_hours(30 * 24);
 const WARN_EVERY: Duration = Duration::from_hours(24);
 
-/// The paths of a node's PEM files.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Files {
-    /// The node's certificate, followed by any intermediate CA certificates.
-    pub certificate: PathBuf,
-    /// The private key of the certificate.
-    pub key: PathBuf,
-    /// The CA certificates trusted for peers. Contains two during a CA rotation.
-    pub authorities: PathBuf,
-}
-
-/// A node's TLS credentials, which can be reloaded while it runs.
+/// A node's TLS credentials, which are reloaded or renewed while it runs.
 #[derive(Debug)]
 pub(crate) struct Credentials {
-    files: Files,
+    source: Source,
+    /// The name of the node, followed by its other host names.
+    own_names: OnceLock<Vec<String>>,
     read: RwLock<(Vec<u8>, Arc<Loaded>)>,
     peers: Connections,
 }
 
 impl Credentials {
-    pub(crate) fn open(files: Files) -> Result<Self, Failure> {
-        let read = files.read().and_then(|bytes| {
-            let loaded = load(&bytes)?;
-            Ok((bytes.concat(), Arc::new(loaded)))
-        });
-        let read = read.map_err(|why| {
-            // Not a usage error: the clock may not be set yet, or the files may be mid-rotation.
-            Failure::new(format!("cannot use the TLS certificate: {why}")).hint(
-                "run `evermind tls check` to diagnose the three files, or `evermind tls init` to create them",
-            )
-        })?;
+    pub(crate) fn open(source: Source) -> Result<Self, Failure> {
         Ok(Self {
-            files,
-            read: RwLock::new(read),
+            read: RwLock::new(read(&source, &[])?),
+            source,
+            own_names: OnceLock::new(),
             peers: Connections::default(),
         })
+    }
+
+    /// Sets the name of the node, followed by its other host names, and adds them to a self-issued
+    /// certificate. Call it once.
+    pub(crate) fn identify(&self, own_names: Vec<String>) -> Result<(), Failure> {
+        let own_names = self.own_names.get_or_init(|| own_names);
+        if matches!(self.source, Source::SelfIssued(_)) {
+            let issued = read(&self.source, own_names)?;
+            *self.read.write().unwrap_or_else(PoisonError::into_inner) = issued;
+        }
+        Ok(())
     }
 
     pub(super) fn current(&self) -> Arc<Loaded> {
@@ -71,6 +62,11 @@ impl Credentials {
         chain: PeerChain,
         verified_by: &Arc<Loaded>,
     ) -> PeerStream {
+        // The peer has the CA key too, so an expiry revokes nothing and would only interrupt the
+        // connection. The trusted CAs change only with a restart.
+        if matches!(self.source, Source::SelfIssued(_)) {
+            return stream;
+        }
         let stream = self.peers.add(stream, chain);
         if !Arc::ptr_eq(verified_by, &self.current()) {
             // The files have changed during the handshake.
@@ -94,15 +90,24 @@ impl Credentials {
         });
     }
 
-    /// Reloads the files every minute and on SIGHUP. Never returns.
+    /// Reloads the files, or renews a self-issued certificate that is due, every minute and on
+    /// SIGHUP. Never returns.
     pub(crate) async fn watch(self: Arc<Self>, gauges: Arc<Gauges>) {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut warned: Option<Instant> = None;
         loop {
-            let first = self.current().chain.first_to_expire().clone();
-            let expires = first.expires;
-            gauges.set_certificate_expiry(expires);
-            let left = expires.duration_since(SystemTime::now());
+            // The certificate that an operator must replace first.
+            let (first, hint) = match &self.source {
+                Source::Files(_) => (
+                    self.current().chain.first_to_expire().clone(),
+                    "replace the files; the node loads them within a minute",
+                ),
+                Source::SelfIssued(own) => {
+                    (own.issuer.certificate.clone(), "run `evermind tls rotate`")
+                }
+            };
+            gauges.set_certificate_expiry(first.expires);
+            let left = first.expires.duration_since(SystemTime::now());
             let left = left.unwrap_or_default();
             if left < WARN_BEFORE && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 warned = Some(Instant::now());
@@ -110,12 +115,11 @@ impl Credentials {
                     days = left.as_secs() / 86_400,
                     subject = ?first.subject,
                     at = %first.expiry(),
-                    "a certificate in the TLS chain expires soon or has expired; hint: replace it (for a node \
-                     certificate, run `evermind tls sign`). The node loads the new certificate within a minute"
+                    "a certificate in the TLS chain expires soon or has expired; hint: {hint}"
                 );
             }
             tokio::select! {
-                () = sleep(READ_EVERY) => {}
+                () = sleep(self.source.check_interval()) => {}
                 Some(()) = async { hangup.as_mut()?.recv().await } => {}
             }
             // The files may be on a disk that hangs.
@@ -125,9 +129,19 @@ impl Credentials {
         }
     }
 
-    /// Reloads the TLS files. If they are invalid, as during a rotation, keeps the old credentials.
+    /// Reloads the TLS files, or renews a self-issued certificate that is due. If the files are
+    /// invalid, as during a rotation, keeps the old credentials.
     pub(super) fn reload(&self) {
-        let bytes = match self.files.read() {
+        let current = self.current();
+        let verb = match &self.source {
+            Source::Files(_) => "read",
+            Source::SelfIssued(own) if own.is_due(current.chain.leaf(), SystemTime::now()) => {
+                "issued"
+            }
+            Source::SelfIssued(_) => return,
+        };
+        let own_names = self.own_names.get().map_or(&[][..], Vec::as_slice);
+        let bytes = match self.source.read(own_names) {
             Ok(bytes) => bytes,
             Err(why) => {
                 return tracing::warn!(%why, "cannot read the TLS files; keeping the current certificate");
@@ -138,9 +152,8 @@ impl Credentials {
             return;
         }
         match load(&bytes) {
-            Ok(loaded) if !loaded.is_for_node_of(&self.current()) => tracing::warn!(
-                node = loaded.node,
-                cluster = loaded.cluster,
+            Ok(loaded) if !loaded.can_replace(&current, own_names.first()) => tracing::warn!(
+                names = ?loaded.chain.leaf().names,
                 "the new TLS certificate is for another node or cluster name; keeping the current certificate"
             ),
             Ok(loaded) => {
@@ -149,9 +162,13 @@ impl Credentials {
                     loaded.chain.leaf().fingerprint.clone(),
                 );
                 let mut read = self.read.write().unwrap_or_else(PoisonError::into_inner);
+                if !Arc::ptr_eq(&read.1, &current) {
+                    // `identify` has issued a certificate with more names meanwhile.
+                    return;
+                }
                 *read = (whole, Arc::new(loaded));
                 drop(read);
-                tracing::info!(%expires, %fingerprint, "read a new TLS certificate");
+                tracing::info!(%expires, %fingerprint, "{verb} a new TLS certificate");
             }
             Err(why) => {
                 tracing::warn!(%why, "cannot use the new TLS files; keeping the current certificate");
@@ -160,23 +177,16 @@ impl Credentials {
     }
 }
 
-impl Files {
-    fn read(&self) -> Result<[Vec<u8>; 3], String> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
-        };
-        Ok([
-            read(&self.certificate)?,
-            read(&self.key)?,
-            read(&self.authorities)?,
-        ])
-    }
-
-    /// Loads the TLS files as a starting node would. Fails if a file is unreadable or invalid, the
-    /// key does not match, or a certificate (including the CA's) is outside its validity period.
-    pub fn check(&self) -> Result<Loaded, String> {
-        let loaded = load(&self.read()?)?;
-        loaded.chain.check_dates(SystemTime::now())?;
-        Ok(loaded)
-    }
+fn read(source: &Source, own_names: &[String]) -> Result<(Vec<u8>, Arc<Loaded>), Failure> {
+    let read = source.read(own_names).and_then(|bytes| {
+        let loaded = load(&bytes)?;
+        Ok((bytes.concat(), Arc::new(loaded)))
+    });
+    read.map_err(|why| {
+        // Not a usage error: the clock may not be set yet, or the files may be mid-rotation.
+        Failure::new(format!("cannot use the TLS certificate: {why}")).hint(match source {
+            Source::Files(_) => "run `evermind tls check` to diagnose the three files",
+            Source::SelfIssued(_) => "--ca-cert must be a CA that may sign for this node's names",
+        })
+    })
 }

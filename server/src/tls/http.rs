@@ -91,6 +91,8 @@ impl Listen for HttpListener {
                 None => Ok(HttpSocket::Plain(stream)),
             }
         };
+        // A socket for both IP versions reports IPv4 clients as ::ffff:a.b.c.d.
+        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         Ok((Box::pin(opening), from))
     }
 }

@@ -1,10 +1,10 @@
 //! Validates a node's certificate files and builds its rustls configurations.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use evermind_lock::command::NodeId;
+use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -13,7 +13,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::certificate::{Certificate, node_name};
+use super::any_name::AnyName;
 use super::chain::{Chain, certificates};
 
 /// The rustls configurations built from one version of the certificate files.
@@ -25,15 +25,16 @@ pub struct Loaded {
     /// The certificate chain of the node.
     pub chain: Chain,
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
-    /// The node id in the certificate.
-    pub node: NodeId,
-    pub(crate) cluster: String,
 }
 
 impl Loaded {
-    /// Returns `true` if both certificates name the same node and cluster.
-    pub(super) fn is_for_node_of(&self, other: &Self) -> bool {
-        (self.node, &self.cluster) == (other.node, &other.cluster)
+    /// Returns `true` if this certificate identifies the node that has `old` and the given name.
+    pub(super) fn can_replace(&self, old: &Self, name: Option<&String>) -> bool {
+        let (new, old) = (self.chain.leaf(), old.chain.leaf());
+        if new.nodes().next().is_some() && old.nodes().next().is_some() {
+            return new.nodes().any(|node| old.nodes().any(|own| own == node));
+        }
+        name.is_none_or(|name| new.names_for(new).covers(name))
     }
 }
 
@@ -43,20 +44,13 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(chain_pem)?;
     let key = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|error| format!("invalid private key: {error}"))?;
+        // The parser's error can quote a line of the key.
+        .map_err(|_| "the key file has no unencrypted private key in PEM")?;
     let mut roots = RootCertStore::empty();
     for authority in certificates(authorities)? {
         roots.add(authority).map_err(text)?;
     }
     let roots = Arc::new(roots);
-    let certificate = Certificate::read(&chain[0])?;
-    let Some((node, cluster)) = certificate.node() else {
-        return Err(format!(
-            "the certificate is valid for {:?} but has no node name: it needs a DNS name like n1.prod.evermind",
-            certificate.names
-        ));
-    };
-    let (node, cluster) = (node, cluster.to_owned());
 
     // Peers verify it in the same way, as a client and as a server.
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
@@ -65,11 +59,9 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     verifier
         .verify_client_cert(&chain[0], &chain[1..], UnixTime::now())
         .map_err(text)?;
-    let name =
-        ServerName::try_from(node_name(node, &cluster)).map_err(|error| error.to_string())?;
-    WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
-        .build()
-        .map_err(|error| error.to_string())?
+    let servers = AnyName::new(Some(roots), &provider);
+    let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::LOCALHOST));
+    servers
         .verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now())
         .map_err(text)?;
 
@@ -95,23 +87,24 @@ pub(crate) fn load([chain_pem, key, authorities]: &[Vec<u8>; 3]) -> Result<Loade
     Ok(Loaded {
         http: Arc::new(http),
         accept_peers: Arc::new(accept_peers),
-        dial_peers: Arc::new(dial_peers(provider, roots, chain, key).map_err(text)?),
+        dial_peers: Arc::new(dial_peers(provider, servers, chain, key).map_err(text)?),
         chain: Chain::read(chain_pem, Some(authorities))?,
         verifier,
-        node,
-        cluster,
     })
 }
 
+/// Verifies only the chain of a peer. The peer handshake checks its names, because only that knows
+/// which node has answered.
 fn dial_peers(
     provider: Arc<CryptoProvider>,
-    roots: Arc<RootCertStore>,
+    servers: AnyName,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ClientConfig, rustls::Error> {
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(servers))
         .with_client_auth_cert(chain, key)?;
     config.resumption = Resumption::disabled();
     // SNI would reveal the node and cluster names in clear text, and no peer needs it.

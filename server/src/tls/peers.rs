@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Cursor};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use evermind_lock::command::NodeId;
-use evermind_raft::peer::{PeerStream, SecureSession, Side, Wrap, Wrapped};
+use evermind_raft::peer::{CertificateNames, PeerStream, SecureSession, Side, Wrap, Wrapped};
 use futures_util::future::BoxFuture;
 use rustls::ConnectionCommon;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, join, split};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::certificate::{Certificate, node_name};
+use super::certificate::Certificate;
 use super::connections::PeerChain;
 use super::credentials::Credentials;
 use super::loaded::Loaded;
@@ -60,11 +60,11 @@ impl Wrap for PeerTls {
         Box::pin(async move {
             match side {
                 Side::Acceptor => accept(stream, &credentials, plain.is_some()).await,
-                Side::Dialer { address, node } => {
+                Side::Dialer { address, .. } => {
                     if plain.as_ref().is_some_and(|plain| plain.take(&address)) {
                         return Ok((stream, None));
                     }
-                    let dialed = dial(stream, &credentials, &address, node).await;
+                    let dialed = dial(stream, &credentials).await;
                     if let (Err(_), Some(plain)) = (&dialed, plain) {
                         plain.note(address);
                     }
@@ -74,8 +74,9 @@ impl Wrap for PeerTls {
         })
     }
 
-    fn is_own(&self, node: NodeId) -> bool {
-        self.credentials.current().node == node
+    fn certificate(&self) -> Option<CertificateNames> {
+        let loaded = self.credentials.current();
+        Some(loaded.chain.leaf().names_for(loaded.chain.leaf()))
     }
 }
 
@@ -101,21 +102,10 @@ async fn accept(
     Ok((stream, Some(session)))
 }
 
-async fn dial(
-    stream: PeerStream,
-    credentials: &Credentials,
-    address: &str,
-    node: NodeId,
-) -> io::Result<Wrapped> {
+async fn dial(stream: PeerStream, credentials: &Credentials) -> io::Result<Wrapped> {
     let loaded = credentials.current();
-    // A joining node does not know yet which node is at an address.
-    let name = if node == 0 {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        host.trim_matches(['[', ']']).to_owned()
-    } else {
-        node_name(node, &loaded.cluster)
-    };
-    let name = ServerName::try_from(name).map_err(io::Error::other)?;
+    // Neither sent nor verified.
+    let name = ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED));
     let connector = TlsConnector::from(Arc::clone(&loaded.dial_peers));
     let stream = connector.connect(name, stream).await?;
     let (session, chain) = session(stream.get_ref().1, &loaded)?;
@@ -134,13 +124,10 @@ fn session<T>(
     let certificate = chain
         .first()
         .ok_or_else(|| io::Error::other("the peer has no certificate"))?;
-    let names = Certificate::read(certificate)
-        .map_err(io::Error::other)?
-        .names;
-    let cluster = loaded.cluster.clone();
+    let certificate = Certificate::read(certificate).map_err(io::Error::other)?;
     let session = SecureSession {
         binding,
-        is_node: Box::new(move |node| names.contains(&node_name(node, &cluster))),
+        certificate: certificate.names_for(loaded.chain.leaf()),
     };
     Ok((session, chain))
 }

@@ -2,6 +2,7 @@
 
 mod chains;
 mod revocation;
+mod self_issued;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,8 +13,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::authority::Authority;
-use super::credentials::{Credentials, Files};
+use super::credentials::Credentials;
 use super::peers::PeerTls;
+use super::source::{Files, Source};
 
 struct Certified {
     dir: TempDir,
@@ -35,11 +37,11 @@ impl Certified {
     }
 
     fn credentials(&self, node: NodeId, authorities: &Path) -> Arc<Credentials> {
-        let opened = Credentials::open(Files {
+        let opened = Credentials::open(Source::Files(Files {
             certificate: self.path(&format!("node-{node}.crt")),
             key: self.path(&format!("node-{node}.key")),
             authorities: authorities.to_owned(),
-        });
+        }));
         Arc::new(opened.unwrap())
     }
 
@@ -78,19 +80,26 @@ async fn each_side_knows_which_node_the_other_one_is() {
         let (dialed, accepted) = connect(&nodes.node(1), &nodes.node(2), expected).await;
         let (dialed, accepted) = (session(dialed), session(accepted));
         assert_eq!(dialed.binding, accepted.binding);
-        assert!((dialed.is_node)(2) && !(dialed.is_node)(3));
-        assert!((accepted.is_node)(1) && !(accepted.is_node)(2));
+        assert_eq!(dialed.certificate.node_ids, [2]);
+        assert_eq!(accepted.certificate.node_ids, [1]);
+        assert!(dialed.certificate.covers("a.example") && !dialed.certificate.covers("b.example"));
     }
-    assert!(nodes.node(1).is_own(1) && !nodes.node(1).is_own(2));
+    assert_eq!(nodes.node(1).certificate().unwrap().node_ids, [1]);
 }
 
-#[tokio::test]
-async fn another_node_or_another_host_is_refused_by_the_dialer() {
-    let nodes = Certified::new();
-    for expected in [(3, "a.example"), (0, "b.example")] {
-        let (dialed, _) = connect(&nodes.node(1), &nodes.node(2), expected).await;
-        assert!(dialed.is_none(), "{expected:?}");
-    }
+#[test]
+fn a_certificate_can_have_several_node_ids_and_those_of_another_cluster_do_not_count() {
+    let with = |names: &[&str]| {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let made = rcgen::generate_simple_self_signed(names).unwrap();
+        super::Certificate::read(made.cert.der()).unwrap()
+    };
+    let peer = with(&["n1.prod.evermind", "n2.prod.evermind", "n3.test.evermind"]);
+    assert_eq!(
+        peer.names_for(&with(&["n9.prod.evermind"])).node_ids,
+        [1, 2]
+    );
+    assert_eq!(peer.names_for(&with(&["a.example"])).node_ids, [1, 2, 3]);
 }
 
 #[tokio::test]

@@ -63,7 +63,7 @@ fn a_chain_expires_with_its_first_certificate_including_the_ca() {
         ([90, 9, 90], "intermediate"),
         ([90, 90, 9], "n1.test.evermind"),
     ] {
-        let credentials = Credentials::open(files(&dir, days, &[])).unwrap();
+        let credentials = Credentials::open(Source::Files(files(&dir, days, &[]))).unwrap();
         let first = credentials.current().chain.first_to_expire().clone();
         assert_eq!(first.subject, subject);
         let left = first.expires.duration_since(SystemTime::now()).unwrap();
@@ -96,5 +96,5 @@ fn the_check_refuses_files_that_a_peer_or_a_client_would_refuse() {
     let why = expired_root.check().unwrap_err();
     assert!(why.contains("\"root\" expired"), "{why}");
     // Peers accept it, so a restart must not make the outage worse.
-    assert!(Credentials::open(expired_root).is_ok());
+    assert!(Credentials::open(Source::Files(expired_root)).is_ok());
 }

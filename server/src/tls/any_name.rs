@@ -1,11 +1,12 @@
-//! TLS for a health check of the node on this machine.
+//! Verifies the certificate chain of a server, but not its name.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{
-    WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
+    CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature,
+    verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -21,12 +22,9 @@ pub fn local_config(authorities: Option<&[u8]>) -> Result<ClientConfig, String> 
     let roots = authorities.map(certificates).transpose()?.map(|found| {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(found);
-        roots
+        Arc::new(roots)
     });
-    let verifier = AnyName {
-        roots,
-        algorithms: provider.signature_verification_algorithms,
-    };
+    let verifier = AnyName::new(roots, &provider);
     Ok(ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
@@ -36,9 +34,17 @@ pub fn local_config(authorities: Option<&[u8]>) -> Result<ClientConfig, String> 
 }
 
 #[derive(Debug)]
-struct AnyName {
-    roots: Option<RootCertStore>,
+pub(super) struct AnyName {
+    roots: Option<Arc<RootCertStore>>,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl AnyName {
+    /// Accepts any certificate if `roots` is `None`.
+    pub(super) fn new(roots: Option<Arc<RootCertStore>>, provider: &CryptoProvider) -> Self {
+        let algorithms = provider.signature_verification_algorithms;
+        Self { roots, algorithms }
+    }
 }
 
 impl ServerCertVerifier for AnyName {

@@ -1,0 +1,150 @@
+//! Starts the Raft node: finds its address and name, and waits until it belongs to a cluster.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use evermind_api::Gauges;
+use evermind_lock::names::NodeName;
+use evermind_process::exit::{Failure, NODE_UNFIT};
+use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, Waiting, survey};
+use evermind_raft::peer::{Connect, Plain, Wrap};
+
+use super::own_address::Search;
+use crate::config::ServeConfig;
+use crate::listener;
+use crate::settings::peer_address::PeerAddress;
+use crate::tls::{Credentials, PeerTls};
+
+/// A node that already answers `/livez`.
+pub(super) struct Start<'a> {
+    pub(super) config: &'a ServeConfig,
+    pub(super) credentials: Option<Arc<Credentials>>,
+    pub(super) gauges: &'a Arc<Gauges>,
+    pub(super) connector: Arc<dyn Connect>,
+    pub(super) parse_url: fn(&str) -> Result<String, String>,
+    pub(super) waiting: Waiting,
+    /// The address of the HTTP listener.
+    pub(super) bound: SocketAddr,
+    pub(super) log_kept: LogKept,
+    pub(super) connections_max: usize,
+}
+
+impl Start<'_> {
+    /// Returns the node once it belongs to a cluster, which may take arbitrarily long.
+    pub(super) async fn run(self) -> Result<Node, Failure> {
+        let (config, place) = (self.config, &self.config.place);
+        let peer_security: Arc<dyn Wrap> = match &self.credentials {
+            Some(credentials) => {
+                tokio::spawn(Arc::clone(credentials).watch(Arc::clone(self.gauges)));
+                Arc::new(PeerTls::new(Arc::clone(credentials), config.insecure_peers))
+            }
+            None => Arc::new(Plain),
+        };
+        let seeds: Vec<String> = place.seeds.iter().map(ToString::to_string).collect();
+        let advertise_peer = match &place.advertise_peer {
+            Some(address) => address.clone(),
+            None => self.search(&seeds, &peer_security).await?.to_string(),
+        };
+        let advertise_http = config.advertise_http(self.bound, &advertise_peer, self.parse_url)?;
+        let address = advertise_peer.parse::<PeerAddress>().ok();
+        let host = address.as_ref().map(|address| &address.host);
+        let name = place.name.as_ref().or(host).cloned().ok_or_else(|| {
+            Failure::usage(format!(
+                "the host of {advertise_peer} is not a valid node name"
+            ))
+            .hint("set --name to a DNS name or an IP address")
+        })?;
+        if let Some(credentials) = &self.credentials {
+            let url_host = url_host(&advertise_http);
+            let names = [Some(&name), host, url_host.as_ref()].into_iter().flatten();
+            credentials.identify(names.map(ToString::to_string).collect())?;
+        }
+        let mut peer_listen = config.peer_listen.clone();
+        if let Some(address) = address.filter(|_| place.is_seeded()) {
+            peer_listen.set_default_port(address.port);
+        }
+        let peer_listener = Box::new(listener::bind(&peer_listen)?);
+        tracing::info!(
+            %name,
+            node_id = place.node_id,
+            data_dir = %config.data_dir.display(),
+            http = %advertise_http,
+            peer = %advertise_peer,
+            version = env!("CARGO_PKG_VERSION"),
+            connections_max = self.connections_max,
+            "starting"
+        );
+        let node_config = NodeConfig {
+            name,
+            seeds,
+            waiting: self.waiting,
+            node_id: place.node_id,
+            data_dir: config.data_dir.clone(),
+            peer_listener,
+            advertise_peer,
+            advertise_http,
+            region: config.region.clone(),
+            leader_preference: config.leader_preference,
+            replace_dead_after: config.replace_dead_after,
+            auto_level_after: config.auto_level_after,
+            initial_cluster: place.initial_cluster.clone(),
+            bootstraps: place.bootstraps,
+            join: place.join.clone(),
+            cluster_secret: config.cluster_secret.clone(),
+            peer_security,
+            global_prefix: config.global_prefix.clone(),
+            bootstrap_key: config.bootstrap_key.clone(),
+            log_kept: self.log_kept,
+        };
+        let started = Node::start(node_config, self.connector, config.timing).await;
+        started.map_err(|error| not_started(&error))
+    }
+
+    async fn search(
+        &self,
+        seeds: &[String],
+        security: &Arc<dyn Wrap>,
+    ) -> Result<PeerAddress, Failure> {
+        let (config, listen) = (self.config, &self.config.peer_listen);
+        let search = Search {
+            seeds: &config.place.seeds,
+            name: config.place.name.as_ref(),
+            port: config.place.peer_port,
+            listen: if listen.is_default {
+                &[]
+            } else {
+                &listen.resolved
+            },
+            connector: &*self.connector,
+        };
+        let admitted = async || {
+            let (secret, timing) = (config.cluster_secret.clone(), config.timing);
+            let connector = Arc::clone(&self.connector);
+            let answers = survey(seeds, secret, Arc::clone(security), connector, timing).await;
+            let names = answers.into_iter().flat_map(|answer| answer.admitted);
+            names
+                .collect::<std::collections::BTreeSet<_>>()
+                .into_iter()
+                .collect()
+        };
+        search
+            .run(admitted, |reason| self.waiting.set_reason(reason))
+            .await
+    }
+}
+
+fn url_host(url: &str) -> Option<NodeName> {
+    let authority = url.split('/').nth(2)?;
+    Some(authority.parse::<PeerAddress>().ok()?.host)
+}
+
+fn not_started(error: &StartError) -> Failure {
+    let hint = error.hint().unwrap_or_else(|| {
+        "fix the error above and start the node again; other nodes are not affected".to_owned()
+    });
+    let failure = Failure::caused_by("the node cannot start", error).hint(hint);
+    if error.needs_operator() {
+        return failure.code(NODE_UNFIT);
+    }
+    failure
+}
