@@ -13,6 +13,7 @@ use std::process::ExitCode;
 use evermind_process::escape;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
+use evermind_server::LocalNode;
 
 use self::finding::{Finding, Severity};
 use crate::cli::output;
@@ -21,8 +22,8 @@ use crate::cli::status_connection::StatusConnection;
 /// Diagnose cluster and node problems, and suggest fixes
 ///
 /// Queries every node with the admin token or an API key, and compares the responses. On a node's
-/// machine, --data-dir also checks the disk and resource limits, and --tls-cert checks the
-/// certificate. The only change made is a small temporary file in --data-dir.
+/// machine, --config or the node's variables add checks of its disk, resource limits and
+/// certificate. The only change made is a small temporary file in the data directory.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes (as for Nagios plugins):\n  0  all checks passed\n  1  warnings\n  2  errors, or invalid arguments"
@@ -30,14 +31,17 @@ use crate::cli::status_connection::StatusConnection;
 pub(crate) struct Args {
     #[command(flatten)]
     connection: StatusConnection,
-    /// Data directory of the node on this machine
-    #[arg(long, env = "EVERMIND_DATA_DIR", value_name = "DIR")]
+    /// Configuration file of the node on this machine
+    #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Data directory of the node on this machine [default: from the node's settings]
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Certificate of the node on this machine
-    #[arg(long, env = "EVERMIND_TLS_CERT", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// CA certificate of the node on this machine; its expiry is checked too
-    #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// Print the findings as JSON
     #[arg(long)]
@@ -46,19 +50,18 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut findings = Vec::new();
-    if let Some(dir) = &args.data_dir {
+    let node = LocalNode::read(args.config.as_deref())?;
+    let data_dir = args.data_dir.as_ref().or(node.data_dir.as_ref());
+    if let Some(dir) = data_dir {
         findings.extend(machine::check(dir));
     }
-    if let Some(file) = args
-        .tls_cert
-        .as_ref()
-        .filter(|file| !file.as_os_str().is_empty())
-    {
-        let authorities = args.tls_ca.as_deref();
-        let authorities = authorities.filter(|file| !file.as_os_str().is_empty());
+    if let Some(file) = args.tls_cert.as_ref().or(node.tls_cert.as_ref()) {
+        let authorities = args.tls_ca.as_deref().or(node.tls_ca.as_deref());
         findings.push(machine::certificate(file, authorities));
+    } else if let Some(issuer) = &node.issuer {
+        findings.push(machine::authority(&issuer.certificate));
     }
-    let is_node = args.data_dir.is_some();
+    let is_node = data_dir.is_some();
     findings.extend(single_threaded()?.block_on(cluster::check(&args.connection, is_node)));
     let worst = findings.iter().map(|finding| finding.severity).max();
     if args.json {

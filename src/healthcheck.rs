@@ -7,6 +7,7 @@ use std::time::Duration;
 use evermind_client::{Client, ConnectError, Resolver};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::runtime::single_threaded;
+use evermind_server::LocalNode;
 use evermind_server::tls::local_config;
 
 use crate::cli::client_error::to_failure;
@@ -16,18 +17,18 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Check that a node is ready
 ///
 /// Exits with code 0 if GET /readyz returns 200 within 3 s, and with code 69 otherwise. Without
-/// --url, checks the local node over HTTP or HTTPS and does not verify its host name.
+/// --url, checks the local node that --config and the node's variables describe, over HTTP or
+/// HTTPS, and does not verify its host name.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    #[arg(
-        long,
-        value_name = "URL",
-        help = "Address of the node [default: from EVERMIND_LISTEN if set, else \
-                http://127.0.0.1:7601]"
-    )]
+    /// Address of the node [default: from the node's settings, else node 1 of `evermind dev`]
+    #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// CA certificate (PEM) for verifying an https:// node
-    #[arg(long, env = "EVERMIND_TLS_CA", value_name = "FILE")]
+    /// Configuration file of the node on this machine
+    #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// CA certificate (PEM) for verifying an https:// node [default: from the node's settings]
+    #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
 }
 
@@ -49,18 +50,19 @@ fn local_url(listen: Option<&str>, uses_tls: bool) -> String {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let listen = std::env::var("EVERMIND_LISTEN").ok();
-    let local = |uses_tls| local_url(listen.as_deref(), uses_tls);
-    let url = (args.url.clone()).unwrap_or_else(|| local(args.ca_file.is_some()));
-    let client = client(args, &url)?;
+    let node = LocalNode::read(args.config.as_deref())?;
+    let authorities = authorities(args, &node)?;
+    let local = |uses_tls| local_url(node.listen.as_deref(), uses_tls);
+    let url = (args.url.clone()).unwrap_or_else(|| local(authorities.is_some()));
+    let client = |url: &str| client(args, url, authorities.as_deref());
     let runtime = single_threaded()?;
-    let (why, connect_error) = match runtime.block_on(is_ready(&client)) {
+    let (why, connect_error) = match runtime.block_on(is_ready(&client(&url)?)) {
         Ok(true) => return Ok(ExitCode::SUCCESS),
         Ok(false) => {
             // The node may use TLS through flags or a file that this process cannot see.
             if args.url.is_none()
                 && url != local(true)
-                && runtime.block_on(is_ready(&self::client(args, &local(true))?)) == Ok(true)
+                && runtime.block_on(is_ready(&client(&local(true))?)) == Ok(true)
             {
                 return Ok(ExitCode::SUCCESS);
             }
@@ -69,9 +71,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Err((why, connect_error)) => (format!(": {why}"), connect_error),
     };
     let hint = if url == DEFAULT_URL {
-        "the default URL is node 1 of `evermind dev`; for `evermind serve`, set --url http://127.0.0.1:7600"
+        "the default URL is node 1 of `evermind dev`; for `evermind serve`, set --config or --url"
     } else if connect_error.is_some_and(ConnectError::is_certificate) {
-        "run `evermind tls check`; --ca-file must match the node's --tls-ca, and the certificate must list the host of --url"
+        "--ca-file must be the CA of the node, and the certificate must list the host of --url"
     } else {
         "the node is unreachable or has no leader yet: check its log and --url, which must use https:// if the node has TLS"
     };
@@ -80,21 +82,27 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         .code(UNAVAILABLE))
 }
 
-fn client(args: &Args, url: &str) -> Result<Client, Failure> {
-    let unusable = |why: String| {
-        Failure::usage(format!("cannot read --ca-file: {why}")).hint("use the node's --tls-ca")
+/// Returns the CA certificates for the node, as PEM.
+fn authorities(args: &Args, node: &LocalNode) -> Result<Option<Vec<u8>>, Failure> {
+    let Some(file) = args.ca_file.as_ref().or(node.tls_ca.as_ref()) else {
+        return Ok((node.issuer.as_ref()).map(|issuer| issuer.authorities.clone().into_bytes()));
     };
-    let read = |file: &PathBuf| {
-        std::fs::read(file).map_err(|error| unusable(format!("{}: {error}", file.display())))
-    };
-    let pem = args.ca_file.as_ref().map(read).transpose()?;
+    let read = std::fs::read(file).map(Some);
+    read.map_err(|error| unusable(&format!("{}: {error}", file.display())))
+}
+
+fn unusable(why: &str) -> Failure {
+    Failure::usage(format!("cannot read --ca-file: {why}")).hint("use the node's --tls-ca")
+}
+
+fn client(args: &Args, url: &str, authorities: Option<&[u8]>) -> Result<Client, Failure> {
     // /readyz needs no API key.
     let client = Client::without_key([url])
         .map_err(to_failure)?
         .with_response_timeout(TIMEOUT);
-    Ok(match (&args.url, pem) {
-        (None, pem) => client.with_tls(local_config(pem.as_deref()).map_err(unusable)?),
-        (Some(_), Some(pem)) => client.with_ca(&pem).map_err(to_failure)?,
+    Ok(match (&args.url, authorities) {
+        (None, pem) => client.with_tls(local_config(pem).map_err(|why| unusable(&why))?),
+        (Some(_), Some(pem)) => client.with_ca(pem).map_err(to_failure)?,
         (Some(_), None) => client,
     })
 }

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::admin::{audit, backup, cluster, context, keys, licences, tls};
+use self::admin::{audit, backup, cluster, context, init, keys, licences, tls};
 
 /// The global allocator. mimalloc suits the server, where most small allocations are freed on
 /// another thread. See docs/performance.md for measurements.
@@ -43,6 +43,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Dev(dev::Args),
+    Init(init::Args),
     Serve(Box<evermind_server::Args>),
     Lock(lock::Args),
     Session(session::Args),
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = match cli.command {
         Command::Dev(args) => dev::run(&args),
+        Command::Init(args) => init::run(&args),
         Command::Serve(args) => serve::run(&args, Cli::command(), &matches),
         Command::Lock(args) => lock::run(&args),
         Command::Session(args) => session::run(&args),

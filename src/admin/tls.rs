@@ -1,4 +1,6 @@
-//! `evermind tls`: creates and checks certificates.
+//! `evermind tls`: rotates the CA of a cluster, and checks certificates.
+
+mod rotate;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use evermind_server::tls::{Authority, Certificate, FILES, Files, certificates};
 
 use crate::cli::{output, table};
 
-/// Create and check the TLS certificates of a cluster
+/// Rotate the CA of a cluster, and check certificates
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -21,9 +23,19 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a certificate authority (CA) and a certificate for each node
+    /// Replace the CA and the cluster secret in the file of `evermind init`
+    ///
+    /// A rotation has three steps. Each call takes the next one, updates your context, and prints
+    /// what to do next. Restart all nodes with the new file before you call it again.
+    Rotate {
+        /// The nodes' file; it is changed in place
+        #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+        config: PathBuf,
+    },
+    /// Create a CA and a certificate for each node id (deprecated: use `evermind init`)
     ///
     /// Example: evermind tls init --dir tls --node 1=a.example --node 2=b.example,10.0.0.2
+    #[command(hide = true)]
     Init {
         /// Output directory; created if missing
         #[arg(long, value_name = "DIR")]
@@ -34,7 +46,8 @@ enum Command {
         #[arg(long, value_name = "ID=HOST,…", required = true, help = NODE)]
         node: Vec<NodeNames>,
     },
-    /// Issue certificates for new nodes, or renew existing certificates
+    /// Issue certificates for new nodes, or renew existing certificates (deprecated)
+    #[command(hide = true)]
     Sign {
         /// Directory created by `evermind tls init`
         #[arg(long, value_name = "DIR")]
@@ -97,6 +110,7 @@ impl FromStr for NodeNames {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
+        Command::Rotate { config } => rotate::run(config)?,
         Command::Init { dir, name, node } => sign(&Authority::create(dir, name)?, dir, node)?,
         Command::Sign { dir, node } => sign(&Authority::open(dir)?, dir, node)?,
         Command::Show { file } => show(file)?,
@@ -112,12 +126,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             };
             let found = files.check().map_err(|why| {
                 Failure::new(format!("these files are not valid: {why}")).hint(
-                    "the certificate must match its key, be signed by the CA, and be currently \
-                     valid; `evermind tls sign` issues a new one",
+                    "the certificate must match its key, be signed by the CA, be currently valid, \
+                     and allow both server and client authentication",
                 )
             })?;
-            let (node, first) = (found.node, found.chain.first_to_expire());
-            let mut line = format!("valid for node {node} until {}", first.expiry());
+            let first = found.chain.first_to_expire();
+            let names = found.chain.leaf().names.join(", ");
+            let mut line = format!("valid for {names} until {}", first.expiry());
             if first != found.chain.leaf() {
                 let _ = write!(line, ", when the CA {:?} expires", first.subject);
             }

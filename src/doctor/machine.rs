@@ -203,6 +203,14 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
     }
 }
 
+/// Checks the CA from which a node issues its own certificates.
+pub(super) fn authority(certificate: &Certificate) -> Finding {
+    let mut finding = of_expiry(certificate, SystemTime::now());
+    finding.message.insert_str(0, "self-issued, CA ");
+    finding.mend = (finding.mend).map(|_| "replace the CA with `evermind tls rotate`".into());
+    finding
+}
+
 fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
     const CHECK: &str = "certificate";
     const HINT: &str = "run `evermind tls sign --dir DIR --node ID=HOST` and replace the old files; the node \

@@ -1,0 +1,128 @@
+//! `evermind init`: the settings and credentials of a new cluster.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use evermind_process::exit::Failure;
+use evermind_process::say;
+use evermind_server::{HTTP_PORT, PEER_PORT, PeerAddress, TlsName};
+
+use super::node_file;
+use crate::cli::contexts::{self, Context, Contexts};
+use crate::cli::output;
+
+/// Create the configuration file for the nodes of a new cluster
+///
+/// Writes one file for all nodes, with a new CA and cluster secret, and saves the cluster's URLs
+/// and admin token as the current context. Contacts no machine.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  evermind init a.example b.example c.example")]
+pub(crate) struct Args {
+    /// The machines of the initial members, usually three, by DNS name or IP address
+    #[arg(required = true, value_name = "HOST[:PEERPORT]")]
+    nodes: Vec<PeerAddress>,
+    /// File to write, with mode 0600; an existing file is never replaced
+    #[arg(long, value_name = "FILE", default_value = "node.toml")]
+    out: PathBuf,
+    /// Name of the context to save
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    context: String,
+    /// Another name for the nodes' certificates, such as a load balancer; repeatable
+    #[arg(long, value_name = "NAME")]
+    tls_name: Vec<TlsName>,
+    /// Succeed and change nothing if the file exists
+    #[arg(long)]
+    if_missing: bool,
+}
+
+pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    check(&args.nodes)?;
+    let out = args.out.display();
+    if args.out.symlink_metadata().is_ok() {
+        if args.if_missing {
+            say!("{out} exists: nothing was changed");
+            return Ok(ExitCode::SUCCESS);
+        }
+        return Err(Failure::usage(format!("{out} already exists")).hint(
+            "it may hold the secrets of a running cluster; for another cluster, set --out and --context",
+        ));
+    }
+    let nodes: Vec<String> = args.nodes.iter().map(short).collect();
+    let tls_names: Vec<String> = args.tls_name.iter().map(|name| name.0.clone()).collect();
+    let file = node_file::create(&nodes, &tls_names)?;
+    let context = Context {
+        urls: args.nodes.iter().map(|node| node.url(HTTP_PORT)).collect(),
+        nodes,
+        admin_token: Some(file.admin_token),
+        ca: Some(file.ca),
+        ..Context::default()
+    };
+    // The file appears last: without the admin token in the context it would be useless.
+    let unwritten = |error: io::Error| unwritten(&args.out, &error);
+    let staged = node_file::stage(&args.out, &file.text).map_err(unwritten)?;
+    Contexts::update(|all| {
+        let is_taken = all.by_name.contains_key(&args.context);
+        all.add(&args.context, context).map_err(|failure| {
+            if !is_taken {
+                return failure;
+            }
+            failure
+                .hint("choose another name with --context; `evermind context` manages the contexts")
+        })
+    })?;
+    let renamed = staged.persist_noclobber(&args.out);
+    renamed.map_err(|error| unwritten(error.error))?;
+    node_file::sync_directory(&args.out).map_err(unwritten)?;
+    if args.nodes.len() < 3 {
+        say!("warning: a cluster of fewer than three nodes stops if one of them fails");
+    }
+    output::write(&next_steps(args, &contexts::path()?))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn check(nodes: &[PeerAddress]) -> Result<(), Failure> {
+    for (at, node) in nodes.iter().enumerate() {
+        let host = &node.host;
+        if nodes[..at].iter().any(|other| other.host == *host) {
+            return Err(Failure::usage(format!("{host} is listed twice")).hint(
+                "each node needs a host of its own; for a cluster on one machine, run `evermind dev`",
+            ));
+        }
+        if node.port == HTTP_PORT {
+            return Err(
+                Failure::usage(format!("{node}: {HTTP_PORT} is the port for clients")).hint(
+                    format!("omit the port, which selects {PEER_PORT} for the peers"),
+                ),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns an address without its port, if that is the default.
+fn short(node: &PeerAddress) -> String {
+    match node.port {
+        PEER_PORT => node.host.to_string(),
+        _ => node.to_string(),
+    }
+}
+
+fn next_steps(args: &Args, contexts: &Path) -> String {
+    let name = args.out.file_name().unwrap_or_default().to_string_lossy();
+    let name = shlex::try_quote(&name).unwrap_or_default();
+    format!(
+        "Wrote {}. It holds the cluster's secrets: keep it private.\n\
+         Saved the admin token in {}, as the current context `{}`.\n\n\
+         Copy the file to each machine, and run there:\n  evermind serve --config {name}\n\
+         Then run here, once:\n  evermind cluster bootstrap\n",
+        args.out.display(),
+        contexts.display(),
+        args.context,
+    )
+}
+
+fn unwritten(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(format!("cannot write {}: {error}", path.display()))
+        .hint("set --out to a new file in a directory that this user can write to")
+}
