@@ -1,5 +1,8 @@
 //! A cluster of three `evermind serve` processes, which are killed when the test ends.
 
+mod members;
+mod named;
+
 use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -43,6 +46,8 @@ pub struct TestCluster {
     nodes: Vec<NodeProcess>,
     dir: Option<TempDir>,
     ports: Ports,
+    /// True if the nodes start from the file of `evermind init`.
+    is_named: bool,
 }
 
 impl TestCluster {
@@ -127,6 +132,7 @@ impl TestCluster {
             nodes,
             dir: Some(dir),
             ports,
+            is_named: false,
         }
     }
 
@@ -154,6 +160,9 @@ impl TestCluster {
 
     /// The peer address of node `id`.
     pub fn peer_address(&self, id: u64) -> SocketAddr {
+        if self.is_named {
+            return SocketAddr::new(self.node(id).http.ip(), named::PEER_PORT);
+        }
         peer_address(&self.ports, id)
     }
 

@@ -13,11 +13,11 @@ pub mod cluster;
 pub mod command;
 #[cfg(target_os = "linux")]
 pub mod gone;
+pub mod held_lock;
 pub mod history;
 pub mod http;
 pub mod licence;
 pub mod load;
-pub mod members;
 pub mod ports;
 pub mod process;
 pub mod relay;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::TestCluster;
-use super::http::Request;
-use super::process::evermind;
-use super::until::until;
+use super::TestCluster;
+use crate::http::Request;
+use crate::process::evermind;
+use crate::until::until;
 
 /// A new node votes after it has kept up for 10 s. A member can be replaced after 30 s of silence.
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);

@@ -1,0 +1,126 @@
+//! Clusters that start from the file of `evermind init`, with names and self-issued certificates.
+//!
+//! Each machine has a loopback address of its own, which is also its name, and uses the default
+//! ports. The nodes accept plain HTTP too, because the clients of this harness have no TLS. The
+//! numbers 1 to 5 identify machines: the cluster may give their nodes other ids.
+
+use std::ffi::OsString;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use super::{NODES, SPARES, TestCluster, random_hex};
+use crate::command::{Ended, run};
+use crate::ports::Ports;
+use crate::process::{NodeProcess, evermind};
+
+const HTTP_PORT: u16 = 7600;
+pub(super) const PEER_PORT: u16 = 7610;
+const COMMAND_WITHIN: Duration = Duration::from_mins(1);
+
+impl TestCluster {
+    /// Runs `init`, `serve` on three machines and `cluster bootstrap`, and waits for readiness.
+    pub fn start_named() -> Self {
+        let cluster = Self::prepare_named(&[]);
+        cluster.start_and_bootstrap();
+        cluster
+    }
+
+    /// Runs `evermind init` for machines 1 to 3, and starts nothing. All five machines get the same
+    /// `serve` arguments, including `more`, except for their names and data directories.
+    pub fn prepare_named(more: &[&str]) -> Self {
+        let dir = tempfile::Builder::new().prefix("evermind-test-").tempdir();
+        let (dir, ports) = (dir.unwrap(), Ports::reserve());
+        let [high, low] = ports.block().to_be_bytes();
+        let nodes = NODES.into_iter().chain(SPARES).map(|machine| {
+            let ip = Ipv4Addr::new(127, 100 + high, low, u8::try_from(machine).unwrap());
+            let data_dir = dir.path().join(format!("node-{machine}"));
+            let mut arguments: Vec<OsString> = vec!["serve".into()];
+            for (flag, value) in [
+                ("--config", dir.path().join("node.toml").into()),
+                ("--name", ip.to_string().into()),
+                ("--data-dir", data_dir.clone().into()),
+            ] {
+                arguments.extend([flag.into(), value]);
+            }
+            arguments.extend(more.iter().chain(&["--insecure-http"]).map(OsString::from));
+            let log = dir.path().join(format!("node-{machine}.log"));
+            let http = SocketAddr::from((ip, HTTP_PORT));
+            NodeProcess::new(machine, http, data_dir, log, arguments)
+        });
+        let mut cluster = Self {
+            test: thread::current().name().unwrap_or("?").to_owned(),
+            api_key: format!("evk_{}", random_hex()),
+            admin_token: String::new(),
+            nodes: nodes.collect(),
+            dir: Some(dir),
+            ports,
+            is_named: true,
+        };
+        let mut init = cluster.operator(&["init", "--out"]);
+        init.arg(cluster.node_file());
+        init.args(NODES.map(|machine| cluster.name(machine)));
+        let ended = run(init, COMMAND_WITHIN);
+        assert!(ended.status.success(), "{ended:?}");
+        let contexts = fs::read_to_string(cluster.dir().join("contexts.toml")).unwrap();
+        let (_, token) = contexts.split_once("admin-token = \"").unwrap();
+        cluster.admin_token = token.split_once('"').unwrap().0.to_owned();
+        cluster
+    }
+
+    /// Starts machines 1 to 3, bootstraps their cluster, and waits until they are ready.
+    #[track_caller]
+    pub fn start_and_bootstrap(&self) {
+        for machine in NODES {
+            self.node(machine).start();
+        }
+        self.bootstrap();
+    }
+
+    /// Runs `evermind cluster bootstrap` with [`Self::api_key`] as the first API key, and waits
+    /// until every running node is ready.
+    #[track_caller]
+    pub fn bootstrap(&self) {
+        let mut command = self.operator(&["cluster", "bootstrap"]);
+        command.env("EVERMIND_API_KEY", &self.api_key);
+        let ended = run(command, COMMAND_WITHIN);
+        assert!(ended.status.success(), "{ended:?}");
+        self.await_ready();
+    }
+
+    /// The name of the node on a machine: its IP address.
+    pub fn name(&self, machine: u64) -> String {
+        self.node(machine).http.ip().to_string()
+    }
+
+    /// The file that `evermind init` wrote, which all nodes read.
+    pub fn node_file(&self) -> PathBuf {
+        self.dir().join("node.toml")
+    }
+
+    /// Runs [`Self::operator`] with the words of `line`, for up to 2 min.
+    #[track_caller]
+    pub fn operate(&self, line: &str) -> Ended {
+        let words: Vec<_> = line.split_whitespace().collect();
+        run(self.operator(&words), COMMAND_WITHIN * 2)
+    }
+
+    /// Like [`Self::operate`], and asserts that the command succeeds.
+    #[track_caller]
+    pub fn succeeds(&self, line: &str) -> Ended {
+        let ended = self.operate(line);
+        assert!(ended.status.success(), "{line}: {ended:?}");
+        ended
+    }
+
+    /// Returns an `evermind` command that has only the context that `evermind init` saved.
+    pub fn operator(&self, arguments: &[&str]) -> Command {
+        let mut command = evermind();
+        command.args(arguments);
+        command.env("EVERMIND_CONTEXTS_FILE", self.dir().join("contexts.toml"));
+        command
+    }
+}
