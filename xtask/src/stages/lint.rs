@@ -16,7 +16,13 @@ pub(super) fn fmt(workspace: &Workspace, _: Extent) -> Result<Found> {
 pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
     // `--all-targets` leaves out the tests with `test = false`, and cargo ignores named targets in
     // addition to it.
-    for targets in [&["--all-targets"][..], &["--test=alerts", "--test=advice"]] {
+    let named = [
+        "--test=alerts",
+        "--test=advice",
+        "--test=s3",
+        "--test=scenarios",
+    ];
+    for targets in [&["--all-targets"][..], &named] {
         let mut command = workspace.cargo(&["clippy", "--workspace", "--locked"]);
         command.args(targets).args(["--", "-D", "warnings"]);
         process::run(command)?;
