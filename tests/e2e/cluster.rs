@@ -1,5 +1,6 @@
 //! Cluster operation: crashes, partitions, restarts, membership changes and backups.
 
+mod accidents;
 mod backup;
 mod certificates;
 mod bootstrap;
