@@ -53,6 +53,8 @@ pub(super) async fn enrol(
     environment: &Environment,
     timing: Timing,
 ) -> Result<BTreeMap<NodeId, String>, StartError> {
+    // `--found` is often left in place on a machine that later joins as its own replacement.
+    config.bootstraps &= config.join.is_none();
     match dir.enrolment() {
         // A coordinator creates its log only after every member has stored the plan.
         Enrolment::Bootstrapping(_) if dir.is_fresh() && dir.plan().is_some() => {}
