@@ -186,9 +186,10 @@ fn outside_contract(record: &Record) -> Option<String> {
         (401, "unauthorized")
         | (403, "licence_inactive" | "forbidden")
         | (429, "rate_limited" | "limit_reached")
-        | (503, "no_leader") => true,
+        | (503, "no_leader" | "no_cluster" | "not_ready") => true,
         (402, "quota_exceeded")
         | (423, "lock_held" | "evicted")
+        | (503, "restoring")
         | (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
         (409, "max_hold" | "session_lock") => matches!(record.op, Op::Extend { .. }),
         (409, "cluster_conflict") => {
