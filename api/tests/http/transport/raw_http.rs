@@ -56,7 +56,7 @@ fn rows() -> Vec<(&'static str, Vec<u8>, Option<u16>)> {
         ("HTTP/3.0", b"GET /livez HTTP/3.0\r\nhost: t\r\n\r\n".to_vec(), Some(400)),
         ("TLS hello", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\xaa\xbb\xcc".to_vec(), Some(400)),
         ("random bytes", b"\xf3\x00\x91\n\r\n\x7f\xff\xc0\n\n".to_vec(), Some(400)),
-        ("TRACE", b"TRACE / HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n".to_vec(), Some(404)),
+        ("TRACE", b"TRACE /x HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n".to_vec(), Some(404)),
         ("CONNECT", b"CONNECT t:443 HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n".to_vec(), Some(404)),
         ("OPTIONS *", b"OPTIONS * HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n".to_vec(), Some(404)),
         ("absolute form", b"GET http://t/livez HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n".to_vec(), Some(200)),
