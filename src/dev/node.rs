@@ -141,6 +141,8 @@ impl Node {
             .args(&self.command[1..])
             // The kernel closes this pipe when `dev` exits, even by SIGKILL. Then the node stops.
             .arg("--stop-with-stdin")
+            // No earlier node has the cluster secret of this start.
+            .arg("--no-former-peers")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
