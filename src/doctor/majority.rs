@@ -91,17 +91,19 @@ fn without_members(views: &[View]) -> Finding {
 /// Returns the advice for a voter that did not respond.
 fn remedy(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> String {
     let label = member.label();
+    let own = views.iter().find(|view| view.0.to_string() == member.http);
+    if own.is_some_and(is_empty) {
+        return format!(
+            "{label} has an empty data directory: mount its disk, or let it join again"
+        );
+    }
     let is_successor = |other: &&MemberInfo| other.id > member.id && other.peer == member.peer;
-    if let Some(successor) = cluster.members.iter().find(is_successor) {
+    if let Some(successor) = cluster.members.iter().find(is_successor)
+        && own.is_none_or(|(_, view)| view.is_ok())
+    {
         let id = successor.id;
         return format!(
             "node {id} is replacing {label}, which needs a majority of the voters (`evermind cluster wait` shows the progress)"
-        );
-    }
-    let is_own = |view: &&View| view.0.to_string() == member.http;
-    if views.iter().filter(is_own).any(is_empty) {
-        return format!(
-            "{label} has an empty data directory: mount its disk, or let it join again"
         );
     }
     let mut start = format!("start {label}");

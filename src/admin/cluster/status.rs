@@ -51,11 +51,14 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
         return Err(Failure::new(UNKNOWN).hint(LIST_ALL).code(UNAVAILABLE));
     };
     let majority = quorum.majority;
-    let missing: Vec<_> = quorum
+    // Without a leader, the voters that run are missing too. The others are then the cause.
+    let is_down = |id: &u64| views::known(views).all(|info| info.id != *id);
+    let are_causes = quorum.agree < majority && quorum.missing.iter().any(is_down);
+    let missing = quorum
         .missing
         .iter()
-        .map(|id| views::label(views, *id))
-        .collect();
+        .filter(|id| !are_causes || is_down(id));
+    let missing: Vec<_> = missing.map(|id| views::label(views, *id)).collect();
     let missing = if missing.is_empty() {
         String::new()
     } else {
