@@ -1,6 +1,8 @@
 //! `evermind dev`: the printed commands and credentials work, the nodes do not outlive it, and a
 //! data directory can be reused.
 
+mod fixtures;
+
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;

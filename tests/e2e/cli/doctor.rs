@@ -9,7 +9,9 @@ use crate::cli::scripted_node::Node;
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
-use crate::harness::process::evermind;
+use crate::harness::http::Request;
+use crate::harness::process::{evermind, stripped};
+use crate::harness::until;
 
 fn with(mut command: Command, urls: &str, key: &str, arguments: &[&str]) -> Ended {
     command.arg("doctor").args(arguments);
@@ -45,10 +47,12 @@ fn it_finds_what_is_wrong_with_a_cluster() {
     assert_eq!(sound.status.code(), Some(0), "{sound:?}");
     let findings = doctor(&urls, &key, &["--json"]).json();
     let findings = findings.as_array().expect("an array");
-    assert!(
-        findings.iter().all(|finding| finding["severity"] == "ok"),
-        "{findings:?}"
-    );
+    for finding in findings {
+        // This cluster has no scheduled backups.
+        let is_note = finding["check"] == "backups";
+        let expected = if is_note { "note" } else { "ok" };
+        assert_eq!(finding["severity"], expected, "{findings:?}");
+    }
 
     names(
         &doctor(&urls, "nobody-has-this-key", &[]),
@@ -70,7 +74,7 @@ fn it_finds_what_is_wrong_with_a_cluster() {
         &doctor(&urls, &key, &[]),
         1,
         "2 of 3 voting nodes agree",
-        &format!("start node {follower}"),
+        &format!("at http://{}", cluster.node(follower).http),
     );
     let mut others = NODES.into_iter().filter(|id| *id != follower);
     cluster.kill(others.next().expect("another"));
@@ -78,7 +82,7 @@ fn it_finds_what_is_wrong_with_a_cluster() {
         &doctor(&urls, &key, &[]),
         2,
         "no locks can be granted",
-        "start node",
+        "evermind cluster recover",
     );
     cluster.kill(others.next().expect("the last"));
     names(
@@ -87,6 +91,97 @@ fn it_finds_what_is_wrong_with_a_cluster() {
         "no node is reachable from this machine",
         "start the nodes",
     );
+}
+
+/// Runs `doctor` with the context of `evermind init` until its output contains `what`.
+#[track_caller]
+fn reports(cluster: &TestCluster, what: &str) -> Ended {
+    until(what, Duration::from_mins(1), || {
+        let ended = run(cluster.operator(&["doctor"]), Duration::from_secs(30));
+        ended.stdout.contains(what).then_some(ended)
+    })
+}
+
+#[test]
+fn it_names_the_empty_nodes_and_the_dead_nodes() {
+    let cluster = TestCluster::prepare_named(&[]);
+    let url = |machine| format!("https://{}", cluster.node(machine).http);
+    let start = |machine| format!("start {} (node", cluster.name(machine));
+    for machine in NODES {
+        cluster.node(machine).start();
+    }
+    let new = reports(&cluster, "there is no cluster");
+    names(&new, 2, "there is no cluster", "evermind cluster bootstrap");
+    cluster.bootstrap();
+    cluster.await_members_recorded();
+
+    cluster.kill(2);
+    cluster.kill(3);
+    until("node 1 has no leader", Duration::from_mins(1), || {
+        cluster
+            .status(1)
+            .filter(|status| status["leader"].is_null())
+    });
+    let lost = "1 of 3 voting nodes can be reached";
+    let two_dead = reports(&cluster, lost);
+    let recover = format!("cluster recover` on the machine of {}", cluster.name(1));
+    for fix in [start(2), url(2), start(3), recover] {
+        names(&two_dead, 2, lost, &fix);
+    }
+    assert!(!two_dead.stdout.contains(&start(1)), "{two_dead:?}");
+    let status = run(cluster.operator(&["cluster"]), Duration::from_secs(30));
+    status.failed(69, "no majority");
+    let running = format!("{} (node", cluster.name(1));
+    assert!(!status.stderr.contains(&running), "{status:?}");
+
+    // Without a majority, the node cannot join again.
+    std::fs::remove_dir_all(&cluster.node(3).data_dir).unwrap();
+    cluster.node(3).start();
+    let two_lost = reports(&cluster, "has an empty data directory: mount");
+    names(&two_lost, 2, lost, "evermind cluster recover");
+    assert!(!two_lost.stdout.contains(&start(3)), "{two_lost:?}");
+    let reason = format!("{}: the data directory of {} is", url(3), cluster.name(3));
+    assert!(two_lost.stdout.contains(&reason), "{two_lost:?}");
+}
+
+#[test]
+fn a_replacement_is_reported_only_while_it_runs() {
+    let cluster = TestCluster::start_named();
+    cluster.kill(3);
+    std::fs::remove_dir_all(&cluster.node(3).data_dir).unwrap();
+    cluster.node(3).start();
+    reports(&cluster, &format!("is replacing {} (node", cluster.name(3)));
+    cluster.kill(3);
+    reports(&cluster, &format!("start {} (node", cluster.name(3)));
+}
+
+#[test]
+fn one_empty_disk_is_a_warning_with_the_address_and_the_reason() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    // Node 1 has --found, and would try to start a cluster.
+    let wiped = cluster.followers().into_iter().max().expect("a follower");
+    let node = cluster.node(wiped);
+    cluster.kill(wiped);
+    std::fs::remove_dir_all(&node.data_dir).unwrap();
+    node.start();
+    let ended = until("the node waits", Duration::from_mins(1), || {
+        let detail = cluster.client(wiped).try_send(&Request::get("/v1/cluster"));
+        let detail = detail.ok()?.json()["detail"].as_str()?.to_owned();
+        let ended = doctor(&cluster.urls(), &cluster.api_key, &[]);
+        let reason = format!("http://{}: {detail}", node.http);
+        let is_reported = ended.stdout.contains(&reason) && ended.stdout.contains("has no data");
+        is_reported.then_some(ended)
+    });
+    names(
+        &ended,
+        1,
+        "2 of 3 voting nodes agree",
+        "empty data directory",
+    );
+    for misleading in ["not all voters", "majority of the nodes is unreachable"] {
+        assert!(!ended.stdout.contains(misleading), "{ended:?}");
+    }
 }
 
 /// Two versions, an address that cannot be resolved, and a clock that is wrong.
@@ -118,7 +213,7 @@ fn it_finds_nodes_that_do_not_fit_together() {
     names(
         &ended,
         2,
-        "0.1.0 (node 1); 0.2.0 (node 2)",
+        "0.1.0 on node 1; 0.2.0 on node 2",
         "evermind cluster upgrade",
     );
     names(
@@ -140,7 +235,7 @@ fn it_finds_what_is_wrong_with_a_machine() {
     let node = Node::new(odd);
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().to_str().expect("UTF-8");
-    let mut limited = Command::new("sh");
+    let mut limited = stripped(Command::new("sh"));
     let program = evermind();
     let program = program.get_program().to_str().expect("UTF-8");
     limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", program]);

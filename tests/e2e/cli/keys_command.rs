@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::harness::client::Client;
 use crate::harness::command::{Ended, run};
-use crate::harness::process::{EVERMIND, evermind};
+use crate::harness::process::{EVERMIND, evermind, stripped};
 use crate::harness::{TestCluster, until};
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
@@ -99,7 +99,7 @@ fn a_licence_is_issued_used_and_revoked() {
     }
 
     // The key is piped in, so that it does not appear in the process list.
-    let mut shell = Command::new("sh");
+    let mut shell = stripped(Command::new("sh"));
     shell.args([
         "-c",
         "printf '%s\\n' \"$KEY\" | \"$EVERMIND\" keys delete -",

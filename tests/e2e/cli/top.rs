@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::harness::TestCluster;
+use crate::harness::process::evermind;
 use crate::harness::screen::Screen;
 
 /// The screen is redrawn every second, and a dead node is noticed at once.
@@ -25,6 +26,20 @@ fn shows_the_loss_of_nodes(width: u16, height: u16) {
     top.see("No locks can be granted", SOON);
     let status = top.end("q", SOON).expect("q quits");
     assert!(status.success(), "{status}");
+}
+
+#[test]
+fn the_admin_token_is_enough_for_the_nodes() {
+    let cluster = TestCluster::start_named();
+    let mut command = evermind();
+    command.args(["top", "--url", &cluster.urls()]);
+    command.env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
+    let top = Screen::start(&command, 80, 24);
+    top.see("3 of 3 voting nodes agree on a leader", SOON);
+    // The address is followed by a colon.
+    top.see(&format!("{} ", cluster.name(2)), SOON);
+    top.see("locks are not shown: no API key given", SOON);
+    top.end("q", SOON).expect("q quits");
 }
 
 #[test]

@@ -28,6 +28,7 @@ pub(super) fn backups<T>(
                     .dir
                     .join(format!("backup-{}", setup.dir.read_dir()?.count()));
                 let mut save = Command::new(&setup.program);
+                save.env("XDG_CONFIG_HOME", "/dev/null");
                 save.args(["backup", "save", "--url", &url]).arg(file);
                 let saved = save.env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN).output()?;
                 ensure!(saved.status.success(), "{saved:?}");

@@ -38,6 +38,7 @@ pub(super) fn run(
 ) -> Result<Load> {
     let duration = format!("{}ms", duration.as_millis());
     let output = Command::new(&setup.program)
+        .env("XDG_CONFIG_HOME", "/dev/null")
         .args(["bench", "--json", "--duration", &duration])
         .args(["--url", &cluster.urls(), "--api-key", API_KEY])
         .args(workload)
