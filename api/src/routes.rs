@@ -1,9 +1,9 @@
 //! The routes. A handler turns one request into a response or a problem.
 
 pub(crate) mod audit;
-pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod bypass;
+pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
@@ -11,7 +11,6 @@ pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod lock_admin;
 pub(crate) mod locks;
-pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod pages;
 pub(crate) mod read;
@@ -24,7 +23,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{MethodRouter, get};
 
-use self::members::{bootstrap, names};
+use self::cluster::{backup, bootstrap, names};
 use crate::backend::Backend;
 use crate::request::state::AppState;
 
@@ -110,15 +109,15 @@ documented_routes! {
     "/admin/events" => get(events::watch_all);
     "/admin/audit" => get(audit::list);
     "/admin/backup" => get(backup::download);
-    "/admin/cluster" => get(members::show);
+    "/admin/cluster" => get(cluster::show);
     "/admin/cluster/bootstrap" => post(bootstrap::create);
     "/admin/cluster/first-key" => post(bootstrap::first_key);
     "/admin/cluster/names/{name}" => put(names::change_name);
-    "/admin/cluster/tokens" => post(members::token);
-    "/admin/cluster/members/{id}" => put(members::change);
-    "/admin/cluster/leader" => post(members::lead);
+    "/admin/cluster/tokens" => post(cluster::token);
+    "/admin/cluster/members/{id}" => put(cluster::change);
+    "/admin/cluster/leader" => post(cluster::lead);
     "/admin/cluster/hold-off" => delete(backup::end_hold_off);
-    "/admin/cluster/level" => post(members::raise_level);
+    "/admin/cluster/level" => post(cluster::raise_level);
     "/readyz" => get(read::readyz);
 }
 

@@ -1,7 +1,5 @@
 //! `/admin/licences`, the routes of the operator.
 
-mod bootstrap;
-
 use evermind_api::SecretKind;
 use evermind_lock::command::Action;
 use evermind_lock::outcome::Refusal;

@@ -3,6 +3,7 @@
 mod bad_bodies;
 mod bad_headers;
 mod batches;
+mod bootstrap;
 mod clusters;
 mod connection_limit;
 mod cors;

@@ -11,12 +11,12 @@ use futures_util::StreamExt as _;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 
-use super::audit::{self, Actor, Record, Sender};
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
 use crate::request::extract::Operator;
 use crate::request::respond;
 use crate::request::state::AppState;
+use crate::routes::audit::{self, Actor, Record, Sender};
 
 /// Download a backup
 ///

@@ -1,5 +1,6 @@
-//! `/admin/cluster`: the operator changes the members of the cluster.
+//! `/admin/cluster`: the operator creates the cluster, changes its members, and backs it up.
 
+pub(crate) mod backup;
 pub(crate) mod bootstrap;
 mod checks;
 pub(crate) mod names;
