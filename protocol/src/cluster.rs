@@ -122,7 +122,7 @@ pub struct ClusterInfo {
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
     /// The remaining time in ms for which the cluster grants no locks, because it was just restored
-    /// from a backup. 0 at all other times.
+    /// from a backup or replaces a lost cluster. 0 at all other times.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,

@@ -89,7 +89,7 @@ codes! {
     NoLeader = "no_leader" 503 true "The cluster has no leader; nothing was done",
     NoCluster = "no_cluster" 503 false "This node is empty and belongs to no cluster yet; nothing was done",
     NotReady = "not_ready" 503 true "This node cannot serve the request now, another one may; nothing was done",
-    Restoring = "restoring" 503 true "The cluster was restored from a backup and grants no new locks yet; nothing was done",
+    Restoring = "restoring" 503 true "The cluster replaces a lost cluster and grants no new locks yet; nothing was done",
     Stopping = "stopping" 503 true "This node is shutting down; nothing was done",
     Internal = "internal" 500 true "Internal error on this node; nothing was done",
     OutcomeUnknown = "outcome_unknown" 504 false "The outcome of the request is unknown",

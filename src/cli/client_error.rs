@@ -100,7 +100,7 @@ const RESERVED: &str = "`evermind lock waiters` shows the locks that this reques
 
 /// The hint shown when the cluster has no quorum. The request may still take effect, because a
 /// former leader may have appended it to the Raft log.
-const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up";
+const NO_MAJORITY: &str = "start the other nodes, or check the network between them; the requested change may still take effect once a majority is up. New nodes need `evermind cluster bootstrap`";
 
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
@@ -205,7 +205,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::Restoring => (
             UNAVAILABLE,
-            "the cluster was restored from a backup: retry after its hold-off period, during which holders can extend and release, but every acquire is refused; an operator can end it with `evermind cluster end-hold-off`",
+            "retry after the hold-off period, during which holders can extend and release, but every acquire is refused; an operator can end it with `evermind cluster end-hold-off`",
         ),
         Code::OutcomeUnknown => (
             UNAVAILABLE,

@@ -115,7 +115,7 @@ impl From<Refusal> for Problem {
             Refusal::Member(refusal) => member(refusal),
             Refusal::Restoring { left_ms } => Problem::new(
                 Code::Restoring,
-                "the cluster was restored from a backup, and clients may still use locks that were granted after the backup was taken",
+                "the cluster was restored from a backup or replaces a lost cluster, and clients may still use locks that it does not know",
             )
             .retry_after(Duration::from_millis(left_ms)),
             Refusal::ForceReleased(reason) => Problem::new(
@@ -295,7 +295,7 @@ fn member(refusal: MemberRefusal) -> Problem {
             conflict(format!("node {node} has this address under another name"))
         }
         MemberRefusal::DiskInUse(node) => conflict(format!(
-            "the data directory is a copy of that of node {node}"
+            "the data directory is a copy of the data directory of node {node}"
         )),
         MemberRefusal::HasWaits => {
             conflict("the node still has clients waiting for locks".to_owned())

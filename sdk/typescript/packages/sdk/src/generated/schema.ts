@@ -1654,7 +1654,7 @@ export interface components {
             /**
              * Format: int64
              * @description The remaining time in ms for which the cluster grants no locks, because it was just restored
-             *     from a backup. 0 at all other times.
+             *     from a backup or replaces a lost cluster. 0 at all other times.
              */
             holdOffMs: number;
             /**
@@ -2675,7 +2675,7 @@ export interface components {
          *     | `no_leader` | 503 | soft | The cluster has no leader; nothing was done |
          *     | `no_cluster` | 503 |  | This node is empty and belongs to no cluster yet; nothing was done |
          *     | `not_ready` | 503 | soft | This node cannot serve the request now, another one may; nothing was done |
-         *     | `restoring` | 503 | soft | The cluster was restored from a backup and grants no new locks yet; nothing was done |
+         *     | `restoring` | 503 | soft | The cluster replaces a lost cluster and grants no new locks yet; nothing was done |
          *     | `stopping` | 503 | soft | This node is shutting down; nothing was done |
          *     | `internal` | 500 | soft | Internal error on this node; nothing was done |
          *     | `outcome_unknown` | 504 |  | The outcome of the request is unknown |
@@ -3558,7 +3558,7 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
-        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `restoring`: The cluster was restored from a backup and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `restoring`: The cluster replaces a lost cluster and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNoClusterOrRestoringOrStoppingSoftLogged: {
             headers: {
                 "Evermind-Cluster": components["headers"]["Cluster"];
