@@ -8,6 +8,7 @@ mod members;
 pub(crate) mod mixture;
 mod names;
 mod ok_to_stop;
+mod poll;
 pub(crate) mod quorum;
 mod select;
 pub(crate) mod status;

@@ -12,10 +12,11 @@ use evermind_process::runtime::single_threaded;
 use serde_json::json;
 
 pub(super) use self::args::Command;
+use super::poll::poll;
 use super::quorum::Quorum;
 use super::select::{self, Selected};
 use super::views::{self, QUERY_TIMEOUT, View, query_all};
-use super::wait::{Goal, poll, wait};
+use super::wait::{Goal, wait};
 use super::{context, names};
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};

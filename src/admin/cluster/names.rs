@@ -8,9 +8,9 @@ use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_raft::api::SILENCE_MAX;
 
 use super::majority::{Liveness, Nodes};
+use super::poll::poll;
 use super::select;
 use super::views::View;
-use super::wait::poll;
 
 /// Admits each name, or removes it if `role` is `Leaving`.
 pub(super) async fn change(
@@ -30,7 +30,7 @@ pub(super) async fn change(
     Ok(())
 }
 
-/// The difference between the names of the cluster and those of `cluster set`.
+/// The difference between the names of the cluster and the names given to `cluster set`.
 pub(super) struct Difference {
     pub(super) added: Vec<String>,
     /// Includes members that are leaving already, so that a repeated command waits for them.

@@ -10,9 +10,9 @@ use evermind_raft::api::SILENCE_MAX;
 use serde_json::json;
 
 use super::majority::{Liveness, Nodes};
+use super::poll::poll;
 use super::select::{Selected, no_such_node};
 use super::views::View;
-use super::wait::poll;
 use crate::cli::output;
 use crate::cli::status_connection::StatusConnection;
 

@@ -121,10 +121,17 @@ pub(super) fn why_no_leader(views: &[View]) -> String {
 }
 
 pub(crate) fn stalled(views: &[View]) -> Vec<String> {
+    let message = |info: &ClusterInfo| {
+        let own = info.members.iter().find(|member| member.id == info.id);
+        let name = own.filter(|own| !own.name.is_empty());
+        let name = name
+            .map(|own| format!("{}: ", own.name))
+            .unwrap_or_default();
+        format!("{name}the disk of node {} is stalled", info.id)
+    };
     let nodes = known(views).filter(|info| info.disk_stalled);
-    let ids: BTreeSet<u64> = nodes.map(|info| info.id).collect();
-    let message = |id| format!("the disk of {} is stalled", label(views, id));
-    ids.into_iter().map(message).collect()
+    let messages: BTreeSet<_> = nodes.map(message).collect();
+    messages.into_iter().collect()
 }
 
 pub(crate) fn mixed(views: &[View]) -> Option<Failure> {

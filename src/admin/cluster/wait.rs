@@ -1,75 +1,15 @@
 //! Polls the cluster status until a membership change or an upgrade is complete.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use evermind_client::{Client, ClusterInfo, MemberInfo, Moment, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
-use evermind_process::say;
 use evermind_raft::api::SILENCE_MAX;
-use tokio::time::sleep;
 
+use super::poll::poll;
 use super::quorum::{LIST_ALL, Quorum, UNKNOWN, follows};
 use super::select;
-use super::views::{self, View, query_all};
-use crate::cli::client_error::to_failure;
-
-const QUERY_EVERY: Duration = Duration::from_millis(250);
-/// A wait that ends sooner than this prints no progress.
-const QUIET: Duration = Duration::from_secs(1);
-const MESSAGES_MAX: usize = 100;
-
-/// Prints each reason for a wait once, on stderr.
-pub(super) struct Progress {
-    began: Moment,
-    said: BTreeSet<String>,
-}
-
-impl Progress {
-    pub(super) fn new() -> Self {
-        Self {
-            began: Moment::now(),
-            said: BTreeSet::new(),
-        }
-    }
-
-    pub(super) fn report(&mut self, why: &str) {
-        // A count at the end, such as the lag, does not make a new reason.
-        let reason = why.trim_end_matches(|c: char| c.is_ascii_digit());
-        let is_due = Moment::now().since(self.began) >= QUIET && self.said.len() < MESSAGES_MAX;
-        if is_due && self.said.insert(reason.to_owned()) {
-            say!("evermind: {why}");
-        }
-    }
-}
-
-/// Polls the nodes until `check` succeeds, and prints its errors as progress. `check` also gets the
-/// start of the polling. After `timeout`, the inner result is its last error. Fails if the nodes
-/// belong to different clusters, or reject the credentials.
-pub(super) async fn poll<T>(
-    (client, is_operator): (&Client, bool),
-    timeout: Duration,
-    check: impl Fn(&[View], Moment) -> Result<T, String>,
-) -> Result<Result<T, String>, Failure> {
-    let mut progress = Progress::new();
-    loop {
-        let mut views = query_all(client, is_operator).await;
-        if let Some(failure) = views::mixed(&views) {
-            return Err(failure);
-        }
-        let is_rejected = |(_, view): &View| view.as_ref().is_err_and(|e| !e.is_temporary());
-        if views.iter().all(is_rejected)
-            && let Some((_, Err(error))) = views.pop()
-        {
-            return Err(to_failure(error));
-        }
-        match check(&views, progress.began) {
-            Err(why) if Moment::now().since(progress.began) < timeout => progress.report(&why),
-            outcome => return Ok(outcome),
-        }
-        sleep(QUERY_EVERY).await;
-    }
-}
+use super::views::{self, View};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Goal<'a> {

@@ -14,8 +14,8 @@ use evermind_server::PeerAddress;
 use tokio::runtime::Runtime;
 
 use crate::admin::backup;
+use crate::admin::cluster::poll::Progress;
 use crate::admin::cluster::views::{self, QUERY_TIMEOUT, View, query_all};
-use crate::admin::cluster::wait::Progress;
 use crate::cli::client_error::to_failure;
 
 const PAUSE: Duration = Duration::from_millis(250);
