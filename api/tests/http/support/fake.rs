@@ -277,11 +277,14 @@ impl Backend for Fake {
 
     fn status(&self) -> NodeStatus {
         let cluster = ClusterStatus {
+            pending: Vec::new(),
+            voter_sets: vec![vec![1]],
             id: 1,
             role: Role::Leader,
             leader: Some(1),
             term: 3,
             members: vec![MemberStatus {
+                name: None,
                 id: 1,
                 http: "http://127.0.0.1:1".into(),
                 peer: "127.0.0.1:2".into(),
@@ -316,7 +319,7 @@ impl Backend for Fake {
     }
 
     fn is(&self, condition: Condition) -> bool {
-        condition == Condition::Ready && self.check_available().is_ok()
+        condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
     }
 
     async fn join_token(
