@@ -2,7 +2,7 @@
 //!
 //! A survey finds members that have moved. It also finds a cluster that has superseded this one.
 //! After a recovery, the old nodes may come back and still form a majority. The newer cluster has
-//! the higher first fencing token, and has admitted their names.
+//! the higher first fencing token, and has admitted their names or runs on one of their members.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -130,10 +130,13 @@ impl Seeds {
 
     fn is_superseded_by(&self, other: &Survey) -> bool {
         evermind_lock::mutant!(SupersededKeepsServing: return false);
-        let own_token = self.state.table.read(|table| first_token(table, &self.own));
+        let own = describe(&self.state, &self.own);
+        // The operator removes the names of machines that are not expected back. The node from
+        // which the cluster was recovered still has its name.
+        let was_member = (other.name.as_ref()).is_some_and(|name| own.admitted.contains(name));
         !self.seeds.is_empty()
-            && other.first_token > own_token
-            && other.admitted.contains(&self.own.name)
+            && other.first_token > own.first_token
+            && (was_member || other.admitted.contains(&self.own.name))
     }
 
     /// Takes addresses and names from a node of this cluster. Every connection to such an address
