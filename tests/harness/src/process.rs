@@ -150,6 +150,12 @@ impl NodeProcess {
         }
     }
 
+    /// Kills the process, and deletes its data directory.
+    pub fn wipe(&self) {
+        self.kill();
+        fs::remove_dir_all(&self.data_dir).unwrap();
+    }
+
     /// Waits for the process to exit by itself. Returns `None` after the timeout.
     pub fn exit(&self, within: Duration) -> Option<ExitStatus> {
         let status = until_or(within, || {
