@@ -71,19 +71,21 @@ pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Committ
 /// Bootstraps the members of `--initial-cluster`, as soon as all of them respond.
 async fn by_flag(node: &Newcomer<'_>) -> Result<Committed, StartError> {
     let members = node.initial_members;
+    let id_at = |address: &str| members.keys().copied().find(|id| members[id] == address);
+    let refused = |address: &str, why: &str| match id_at(address) {
+        Some(id) => StartError::NotBootstrapped {
+            node: id,
+            why: why.to_owned(),
+        },
+        None => StartError::HasCluster {
+            by: node.nobody.claimed_by().unwrap_or_default(),
+        },
+    };
     loop {
-        let error = match attempt(node, members, Listed::ByFlag, BootstrapRequest::default()).await
-        {
+        let request = BootstrapRequest::default();
+        let error = match attempt(node, members, Listed::ByFlag, request).await {
             Ok(committed) => return Ok(committed),
             Err(error) => error,
-        };
-        let refused = |address: &str, why: &str| {
-            let listed = members.iter().find(|(_, listed)| *listed == address);
-            let by = node.nobody.claimed_by().unwrap_or_default();
-            listed.map_or(StartError::HasCluster { by }, |(id, _)| {
-                let (node, why) = (*id, why.to_owned());
-                StartError::NotBootstrapped { node, why }
-            })
         };
         match &error {
             // A node with seeds joins that cluster instead.
@@ -93,13 +95,19 @@ async fn by_flag(node: &Newcomer<'_>) -> Result<Committed, StartError> {
                 return Err(refused(address, HAS_CLUSTER));
             }
             BootstrapError::Misconfigured { address, why } => return Err(refused(address, why)),
-            BootstrapError::Clock(_) => {
-                (node.waiting).set_reason(format!("{error}; hint: {}", error.hint()));
+            BootstrapError::Unreachable { address, why } => {
+                wait_for(node, id_at(address).unwrap_or_default(), address, why);
             }
-            _ => (node.waiting).set_usual_reason(format!("waiting for an initial member: {error}")),
+            BootstrapError::Busy => {}
+            _ => (node.waiting).set_reason(format!("{error}; hint: {}", error.hint())),
         }
         sleep(RETRY_AFTER).await;
     }
+}
+
+fn wait_for(node: &Newcomer<'_>, id: NodeId, address: &str, why: &str) {
+    let reason = format!("waiting for an initial member node={id} address={address}: {why}");
+    node.waiting.set_usual_reason(reason);
 }
 
 async fn attempt(
@@ -214,8 +222,7 @@ pub(super) async fn announce(node: &Newcomer<'_>, plan: &BootstrapPlan) -> Resul
                 Ok(_) => "unexpected reply".to_owned(),
                 Err(error) => error.to_string(),
             };
-            let reason = format!("waiting for an initial member: {address}: {why}");
-            node.waiting.set_usual_reason(reason);
+            wait_for(node, member.node, address, &why);
             sleep(RETRY_AFTER).await;
         }
     }
