@@ -52,6 +52,21 @@ fn the_cluster_forms_again_after_all_addresses_change() {
 }
 
 #[test]
+fn a_wiped_node_joins_again_as_soon_as_the_old_voters_have_a_majority() {
+    let cluster = TestCluster::start_named();
+    cluster.client(1).take("k", "u", 600_000);
+    cluster.kill(2);
+    wipe(&cluster, 3);
+    cluster.node(3).start();
+    assert!(cluster.log_says(3, "a join needs a majority", SOON));
+    cluster.node(2).start();
+    until("the node has a new id", SOON, || {
+        cluster.status(3)?["id"].as_u64().filter(|id| *id == 4)
+    });
+    assert_eq!(cluster.client(3).waiting("k"), Some(0));
+}
+
+#[test]
 fn a_stray_a_namesake_and_a_wrong_address_record_nothing() {
     let cluster = TestCluster::start_named();
     cluster.node(4).start();
