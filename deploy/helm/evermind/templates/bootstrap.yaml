@@ -1,0 +1,61 @@
+{{- /* Not a post-install hook: with --wait, Helm would first wait for pods that need this Job. */}}
+{{- if or .Release.IsInstall (include "evermind.needsBootstrap" .) }}
+{{- $name := printf "%s-bootstrap" (include "evermind.name" .) }}
+{{- $command := list "cluster" "bootstrap" "--timeout=10m" (printf "--configmap=%s" (include "evermind.record" .)) }}
+{{- range $flag, $value := dict "new-cluster" .Values.bootstrap.lostCluster "from" .Values.bootstrap.from "hold-off" .Values.bootstrap.holdOff }}
+{{- if $value }}
+{{- $command = append $command (printf "--%s=%s" $flag $value) }}
+{{- end }}
+{{- end }}
+{{- $command = concat $command (include "evermind.nodes" . | fromJsonArray) }}
+{{- $pod := include "evermind.commandPod" (dict "root" . "bootstrap" true "url" (include "evermind.urls" .) "commands" (list $command)) }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job's pod is immutable, so another pod needs another name.
+  name: {{ $name }}-{{ sha256sum $pod | trunc 6 }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "evermind.labels" . | nindent 4 }}
+    app.kubernetes.io/component: bootstrap
+spec:
+  # Exit code 2 means that the command needs a decision from a person.
+  podFailurePolicy:
+    rules:
+      - { action: FailJob, onExitCodes: { operator: In, values: [2] } }
+  template:
+    metadata:
+      labels:
+        {{- include "evermind.labels" . | nindent 8 }}
+        app.kubernetes.io/component: bootstrap
+    spec: {{- $pod | nindent 6 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ include "evermind.record" . }}]
+    verbs: [get, create, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
+subjects:
+  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
+{{- end }}

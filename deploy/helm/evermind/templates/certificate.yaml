@@ -1,0 +1,15 @@
+{{- with .Values.tls.certManagerIssuer }}
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ include "evermind.name" $ }}
+  namespace: {{ $.Release.Namespace }}
+  labels: {{- include "evermind.labels" $ | nindent 4 }}
+spec:
+  secretName: {{ include "evermind.tlsSecret" $ }}
+  issuerRef: {{ toJson . }}
+  commonName: {{ include "evermind.name" $ }}
+  dnsNames: {{ append (include "evermind.tlsNames" $ | fromJsonArray) (printf "*.%s" (include "evermind.domain" $)) | toJson }}
+  usages: [digital signature, server auth, client auth]
+  privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+{{- end }}

@@ -1,0 +1,11 @@
+{{- $commands := list (list "cluster" "wait") (list "lock" "acquire" "helm-test" "--lease=1s") }}
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "evermind.name" . }}-test
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec: {{- include "evermind.commandPod" (dict "root" . "url" (printf "https://%s:7600" (include "evermind.host" .)) "commands" $commands) | nindent 2 }}

@@ -1,0 +1,30 @@
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) | dig "spec" "replicas" .Values.replicas | int }}
+{{- if not .Values.upgradeHook.enabled }}
+{{- if lt (int .Values.replicas) $current }}
+{{- fail "replicas cannot be lowered while upgradeHook.enabled is false: the deleted pods would stay voters" }}
+{{- end }}
+{{- /* An install renders the hook too: a rollback runs the hooks of the revision that it returns to. */}}
+{{- else if or .Release.IsInstall (not (include "evermind.needsBootstrap" .)) }}
+{{- $commands := list (concat (list "cluster" "set") (include "evermind.nodes" . | fromJsonArray)) }}
+{{- /* A rolling update ignores the disruption budget. A single node never tolerates a failure. */}}
+{{- if and .Values.upgradeHook.requireFailureTolerance (gt $current 1) }}
+{{- $commands = prepend $commands (list "cluster" "ok-to-stop" "--wait=30s") }}
+{{- end }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "evermind.name" . }}-pre-upgrade
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels:
+        {{- include "evermind.labels" . | nindent 8 }}
+        app.kubernetes.io/component: pre-upgrade
+    spec: {{- include "evermind.commandPod" (dict "root" . "url" (printf "https://%s:7600" (include "evermind.host" .)) "commands" $commands) | nindent 6 }}
+{{- end }}

@@ -1,0 +1,87 @@
+# README.md explains how to install, scale, upgrade and repair a cluster.
+
+# The number of voting nodes: 3 tolerate one failure, 5 tolerate two.
+# Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+
+image:
+  repository: evermind
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# A Secret with the keys node.toml, ca.crt, admin-token and api-key, and metrics-token for the
+# ServiceMonitor. By default the chart generates one, which survives an uninstall.
+# Required with `helm template` and Argo CD, which cannot read the Secret of an earlier run.
+existingSecret: ""
+
+# Settings of `evermind serve`, by flag name. Example: {rate-limit: 100/s}
+config:
+  log-format: json
+# More variables for the nodes and the bootstrap Job, such as the credentials for S3 backups.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+tls:
+  # More names for the certificates, such as the name of a load balancer.
+  extraNames: []
+  # By default each node issues its own certificate. To use your own CA, set one of these:
+  # a Secret with tls.crt, tls.key and ca.crt,
+  existingSecret: ""
+  # or a cert-manager issuer that fills in ca.crt. Example: {kind: ClusterIssuer, name: internal}
+  certManagerIssuer: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+persistence:
+  size: 8Gi
+  # Default: the default storage class. Each grant waits for fdatasync, so choose an SSD.
+  storageClass: ""
+
+bootstrap:
+  # Only after all volumes were lost: the id of the lost cluster, which permits one new bootstrap.
+  lostCluster: ""
+  # The s3:// URL of a backup to bootstrap from.
+  from: ""
+  # How long the new cluster grants no lock. Default: 24h, or what the backup suggests.
+  holdOff: ""
+
+upgradeHook:
+  # Before an upgrade or a rollback, a Job adds and removes members to match `replicas`.
+  # Disable it to repair a cluster that has no majority, and for the first sync of Argo CD.
+  enabled: true
+  # The Job refuses the upgrade while the cluster tolerates no failure.
+  requireFailureTolerance: true
+
+metrics:
+  # Both need the Prometheus Operator.
+  serviceMonitor: false
+  prometheusRule: false
+  # Labels by which your Prometheus selects these objects.
+  labels: {}
+
+resources:
+  # A node needs about 400 MB for 1,000,000 locks. A CPU limit would delay heartbeats.
+  requests: { cpu: 250m, memory: 512Mi }
+
+# required: each pod runs on a different Kubernetes node. preferred: for a one-node test cluster.
+podAntiAffinity: required
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  runAsNonRoot: true
+  seccompProfile: { type: RuntimeDefault }
