@@ -1,0 +1,130 @@
+"""The life of one release. Each step begins and ends with three healthy nodes."""
+
+import uuid
+
+from release import NAME, NAMESPACE
+from support import run, until
+
+
+def install(release):
+    refused = release.kubectl("run", "root", "--image=none", check=False)
+    assert "violates PodSecurity" in refused.stderr, "the namespace does not enforce the restricted profile"
+    release.helm("install", "--wait", "--wait-for-jobs", "--timeout=10m")
+    release.helm("test")
+    release.connect()
+    assert release.voters(3) == [1, 2, 3]
+    for log in release.kubelet.directory.glob(f"{NAME}-*.log"):
+        assert not any(release.secret(key) in log.read_text() for key in ("api-key", "admin-token")), log
+
+
+def deleted_pod(release):
+    before = release.voters(3)
+    with release.clients:
+        release.replace_pod(0)
+        release.replace_pod(1, "--force", "--grace-period=0")
+    assert release.voters(3) == before
+
+
+def deleted_volume(release):
+    before = release.voters(3)
+    with release.clients:
+        release.kubectl("delete", "pvc", f"data-{NAME}-1", "--wait=false")
+        release.replace_pod(1)
+        after = release.voters(3)
+    assert after[1] > max(before) and after[::2] == before[::2]
+
+
+def scaling(release):
+    pods = [release.pod(n) for n in range(3)]
+    with release.clients:
+        for replicas in (5, 3, 5):
+            release.upgrade(f"--set=replicas={replicas}")
+            release.voters(replicas)
+        release.helm("rollback", "--wait", "--timeout=10m")
+        release.voters(3)
+    assert pods == [release.pod(n) for n in range(3)], "scaling restarted a pod"
+
+
+def rolling_upgrade(release):
+    before, secret, pods = release.voters(3), release.secret("node.toml"), [release.pod(n) for n in range(3)]
+    with release.clients:
+        release.upgrade("--set=image.tag=next")
+        release.kubectl("rollout", "status", f"statefulset/{NAME}")
+    assert not any(pod is release.pod(n) for n, pod in enumerate(pods))
+    assert (release.voters(3), release.secret("node.toml")) == (before, secret)
+
+
+def upgrade_without_failure_tolerance(release):
+    pods = [release.pod(n) for n in (1, 2)]
+    run("ip", "link", "set", release.pod(0).namespace, "down")
+    until("the pod is not ready", lambda: not release.pod(0).container.is_ready)
+    refused = release.upgrade("--set=image.tag=too-early", check=False)
+    assert "pre-upgrade hooks failed" in refused.stderr, refused.stderr
+    assert pods == [release.pod(n) for n in (1, 2)]
+    run("ip", "link", "set", release.pod(0).namespace, "up")
+    until("the pod is ready", lambda: release.pod(0).container.is_ready)
+
+
+def reinstall(release):
+    before = release.voters(3), release.cluster_id()
+    release.uninstall()
+    release.helm("install", "--wait", "--wait-for-jobs", "--timeout=10m")
+    release.connect()
+    assert (release.voters(3), release.cluster_id()) == before
+
+
+def all_volumes_lost(release):
+    with release.clients:
+        until("a lock was granted", lambda: release.clients.holders)
+    lost = release.cluster_id()
+    release.uninstall()
+    release.kubectl("delete", "pvc", "--all")
+    release.helm("install")
+    release.kubectl("wait", "job", "--all", "--for=condition=Failed", "--timeout=5m")
+    assert f"--new-cluster={lost}" in release.kubelet.pod(f"{NAME}-bootstrap").log.read_text()
+    assert not any(release.pod(n).container.is_ready for n in range(3))
+
+    release.upgrade("--wait-for-jobs", f"--set-string=bootstrap.lostCluster={lost}")
+    release.connect()
+    release.voters(3)
+    assert release.cluster_id() != lost
+    clients = release.clients
+    status, problem = clients.post(clients.connect(), "/lock/acquire", {"key": "lock-0", "uuid": uuid.uuid4().hex})
+    assert (status, problem["code"]) == (503, "restoring")
+    release.command("cluster", "end-hold-off")
+    with clients:
+        until("a lock was granted", lambda: clients.holders)
+
+
+def own_certificate(release):
+    """One wildcard certificate for all pods, as cert-manager issues it."""
+    directory = release.kubelet.directory
+    new_key = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    run(*new_key, "-subj=/CN=CA", "-keyout=ca.key", "-out=ca.crt", cwd=directory)
+    extensions = [
+        f"subjectAltName=DNS:*.{NAME}-nodes.{NAMESPACE}.svc,DNS:{NAME}.{NAMESPACE}.svc",
+        "extendedKeyUsage=serverAuth,clientAuth",
+        "basicConstraints=CA:false",
+    ]
+    signed = ["-CA=ca.crt", "-CAkey=ca.key", *(f"-addext={extension}" for extension in extensions)]
+    run(*new_key, "-subj=/CN=node", "-keyout=tls.key", "-out=tls.crt", *signed, cwd=directory)
+    release.uninstall()
+    files = [f"--from-file={directory / name}" for name in ("ca.crt", "tls.crt", "tls.key")]
+    release.kubectl("create", "secret", "generic", "wildcard", *files)
+    release.helm("install", "--wait", "--wait-for-jobs", "--timeout=10m", "--set=tls.existingSecret=wildcard")
+    release.helm("test")
+    release.connect(release.secret("ca.crt", "wildcard"))
+    release.voters(3)
+
+
+STEPS = [
+    install,
+    deleted_pod,
+    deleted_volume,
+    scaling,
+    rolling_upgrade,
+    upgrade_without_failure_tolerance,
+    reinstall,
+    all_volumes_lost,
+    own_certificate,
+]
