@@ -1,8 +1,6 @@
 //! `evermind dev`: the printed commands and credentials work, the nodes do not outlive it, and a
 //! data directory can be reused.
 
-mod fixtures;
-
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -13,7 +11,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::client::Client;
-use crate::harness::command::{Running, run};
+use crate::harness::command::{Ended, Running, run};
 use crate::harness::http::Request;
 use crate::harness::ports::Ports;
 use crate::harness::process::{evermind, has_ended};
@@ -306,4 +304,69 @@ fn a_data_directory_can_be_reused() {
         ended.stderr.contains("lic_1") && ended.stderr.contains("hint: "),
         "{ended:?}"
     );
+}
+
+/// Starts a cluster on free ports, where commands with the same `runtime_dir` find it.
+fn fixture(runtime_dir: &Path, more: &[&str]) -> Dev {
+    let mut command = evermind();
+    command.args(["dev", "--json", "--port", "0"]).args(more);
+    command.env("XDG_RUNTIME_DIR", runtime_dir);
+    // A killed `dev` cannot delete its data.
+    command.env("TMPDIR", runtime_dir);
+    Dev::run(command)
+}
+
+fn run_beside(runtime_dir: &Path, line: &str) -> Ended {
+    let mut command = evermind();
+    command.args(line.split(' '));
+    command.env("XDG_RUNTIME_DIR", runtime_dir);
+    run(command, READY_WITHIN)
+}
+
+#[test]
+fn commands_find_a_running_dev_on_any_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let command = |line: &str| run_beside(dir.path(), line);
+    let first = fixture(dir.path(), &["--nodes", "1", "--tls"]);
+    assert_eq!(first.pids().len(), 1);
+    let granted = command("lock acquire k --lease 10m --json").json();
+    let token = granted["fencingToken"].as_u64().expect("a token");
+    assert!(token > u32::MAX.into(), "tokens start from the clock");
+    for line in ["keys create", "licences list", "cluster", "doctor"] {
+        let ended = command(line);
+        assert!(ended.status.success(), "{line}: {ended:?}");
+    }
+
+    let mut second = fixture(dir.path(), &[]);
+    let url = second.output["endpoints"][0].as_str().unwrap().to_owned();
+    command("lock show k").failed(2, &format!("--url {url}"));
+    let in_second = format!("lock show k --url {url}");
+    command(&in_second).failed(3, "not held");
+
+    // Another program may get its ports, so its credentials are no longer sent there.
+    second.running.signal(Signal::SIGKILL);
+    second.running.exit(ENDS_WITHIN).expect("it was killed");
+    command(&in_second).failed(2, "no API key given");
+    assert_eq!(command("lock show k --json").json()["fencingToken"], token);
+    first.stop();
+    command("lock show k").failed(2, "no API key given");
+}
+
+#[test]
+fn a_single_node_keeps_its_data_on_other_ports_and_another_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = dir.path().join("data").display().to_string();
+    let flags = ["--nodes", "1", "--data-dir", &data_dir];
+    let first = fixture(dir.path(), &flags);
+    let token = first.client(0).take("k", "u", 600_000).token();
+    first.stop();
+
+    let line = format!("dev --port 0 --data-dir {data_dir}");
+    run_beside(dir.path(), &line).failed(2, "not created with --nodes 3");
+
+    let second = fixture(dir.path(), &[&flags[..], &["--host", "127.0.0.2"]].concat());
+    let client = second.client(0);
+    assert_eq!(client.address.ip().to_string(), "127.0.0.2");
+    assert_eq!(client.get("/v1/locks/k").token(), token);
+    second.stop();
 }
