@@ -178,7 +178,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Reads the API key from a flag, or else from an environment variable, or else from the context.
+    /// Reads the API key from a flag, or else from a variable, or else from the context.
     pub(crate) fn api_key(&self) -> Result<String, Failure> {
         let saved = &self.nodes.target()?.saved.api_key;
         let key = self.given_api_key()?.or_else(|| saved.clone());
@@ -203,7 +203,7 @@ impl Connection {
         self.nodes.trusted_by(client)
     }
 
-    /// Returns the environment variables with which another `evermind` process gets this connection.
+    /// Returns the variables with which another `evermind` process gets this connection.
     pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Failure> {
         let mut variables = vec![
             (URL_VARIABLE, self.nodes.urls()?.join(",")),

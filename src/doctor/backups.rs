@@ -9,7 +9,7 @@ const CHECK: &str = "backups";
 const SCHEDULE: &str = "set --backup-dir on every node, to a directory or s3://BUCKET/PREFIX";
 const READ_LOG: &str = "search the nodes' logs for `scheduled backup failed`";
 
-/// Returns `None` if no node reports its backups, as those of version 0.1.0 do not.
+/// Returns `None` if no node reports its backups, as in version 0.1.0.
 pub(super) fn check<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding> {
     let nodes: Vec<_> = known
         .filter_map(|info| Some((info, info.backups?)))

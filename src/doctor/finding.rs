@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-/// The severity of a finding. Exit codes are those of Nagios-style monitoring plugins.
+/// The severity of a finding. Exit codes follow Nagios-style monitoring plugins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
