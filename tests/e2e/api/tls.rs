@@ -117,21 +117,26 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     let grant = runtime.block_on(client.acquire(&request)).unwrap();
     assert!(grant.value.fencing_token > 0);
 
-    // Its certificate is for node 5, and the cluster gives it number 4.
-    make_certificates(&cluster, "sign", "live", &[5]);
+    // Two nodes share a token, and the one with the certificate for the later id starts first.
+    make_certificates(&cluster, "sign", "live", &[4, 5]);
     let leader = cluster.leader();
-    cluster.join_as(with_tls(&cluster, 5, false), 4, leader);
-    let ended = cluster.node(4).exit(SOON);
-    assert_eq!(ended.and_then(|status| status.code()), Some(78));
-    assert!(cluster.log_says(4, "tls sign --node 4=", SOON));
-    // With the right one it starts on the same data directory.
-    make_certificates(&cluster, "sign", "live", &[4]);
-    let token = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({}));
-    let (command, token) = (with_tls(&cluster, 4, false), token.text("token"));
-    cluster
-        .node(4)
-        .start_joining_as(command, "127.0.0.1:1", &token);
-    cluster.await_voters(leader, 4);
+    let token = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({"uses": 2}));
+    let (member, token) = (
+        cluster.peer_address(leader).to_string(),
+        token.text("token"),
+    );
+    let join = |id| {
+        let command = with_tls(&cluster, id, false);
+        cluster.node(id).start_joining_as(command, &member, &token);
+    };
+    join(5);
+    assert!(cluster.log_says(5, "tls sign --node 4=", SOON));
+    assert_eq!(cluster.members(leader).len(), 3);
+    join(4);
+    cluster.await_voters(leader, 5);
+    for id in [4, 5] {
+        assert_eq!(cluster.status(id).unwrap()["id"], id);
+    }
 }
 
 #[test]

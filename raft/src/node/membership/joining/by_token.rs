@@ -48,6 +48,13 @@ pub(crate) async fn join(
         Some(_) => None,
         None => conflict(endpoint, &members, &from.info.peer, role, terms.replaces).await,
     };
+    if conflict.is_none()
+        && known.is_none()
+        && let Some(why) = wrong_certificate(state, from, &terms)
+    {
+        // Not a refusal: its id may be next, once another node has joined with the same token.
+        return EnrolReply::NotNow(why);
+    }
     // Release 0.1.0 accepts no connections while it joins.
     if conflict.is_none()
         && from.info.level >= LEVEL_2
@@ -63,6 +70,18 @@ pub(crate) async fn join(
     };
     let details = details(role, terms.replaces);
     audited(state, (cluster, from), ("join-token", &details), add).await
+}
+
+/// Returns the reason to wait if the certificate has node ids, but not the id that the node would
+/// get.
+fn wrong_certificate(state: &NodeState, from: &Contact, terms: &JoinTerms) -> Option<String> {
+    let ids = &from.certificate.as_ref()?.node_ids;
+    let node = state.table.read(|table| table.id_for_token(terms.id));
+    let certified = ids.first().filter(|_| !ids.contains(&node))?;
+    Some(format!(
+        "this node would get the id {node}, but its certificate is for node {certified}; hint: start node \
+         {node} first, or restart this node with a certificate from `evermind tls sign --node {node}=HOST`"
+    ))
 }
 
 /// Adds a joining node to the member list. Returns its id, or the reason for refusing it. `known`
