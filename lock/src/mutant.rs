@@ -90,6 +90,11 @@
 //! | `batch-results-reversed` | a batch of two different operations | M W3 |
 //! | `batched-extend-loses-number` | a batched extend that is repeated | W4 |
 //! | `written-batch-released` | a lock that is granted in a batch, and then wanted by another client | M |
+//! | `join-without-admission` | a stray machine with the configuration, or a removed node that restarts | a stranger that does not wait, W3 |
+//! | `no-dial-back` | an empty clone that advertises a member's address | a stranger that does not wait |
+//! | `tokens-from-one` | a new cluster after the loss of all disks | F1 F2 X |
+//! | `superseded-keeps-serving` | a majority of the old cluster that returns after a restore | old nodes that do not stop |
+//! | `set-aside-after-wrong-cluster` | an old node that reaches a node of the restored cluster | an old node that loses its data |
 
 use std::fmt;
 use std::hint::black_box;

@@ -1,5 +1,6 @@
 //! The fault schedule, which depends only on the seed.
 
+mod admissions;
 mod apply;
 mod changed_disks;
 mod churn;
@@ -9,6 +10,8 @@ mod spare;
 
 use std::collections::BTreeMap;
 
+use self::admissions::Admissions;
+pub use self::admissions::NOT_ADMITTED;
 use self::changed_disks::{ChangedDisks, Fate};
 use self::churn::Churn;
 pub use self::churn::is_whole;
@@ -17,7 +20,7 @@ use self::observed::{Observed, Watch};
 use self::spare::Spare;
 use crate::host::Pause;
 use crate::net::HostId;
-use crate::node::Ended;
+use crate::node::{Ended, Zone};
 use crate::rng::Rng;
 use crate::trace;
 use crate::world::World;
@@ -48,6 +51,7 @@ pub struct Chaos {
     starts: BTreeMap<HostId, u64>,
     disks: ChangedDisks,
     churn: Churn,
+    admissions: Admissions,
     spare: Spare,
     injected: BTreeMap<Kind, u64>,
     observed: Observed,
@@ -64,6 +68,12 @@ impl Chaos {
         kinds.retain(|_| rng.chance(350));
         if kinds.is_empty() {
             kinds.push(rng.pick(Kind::ALL));
+        }
+        // With seeds, a node whose disk was wiped joins again.
+        for kind in &mut kinds {
+            if *kind == Kind::WipedDisk && layout.has_names() {
+                *kind = Kind::NewDisk;
+            }
         }
         kinds.retain(|kind| !layout.has_spare || !spare::EXCLUDED.contains(kind));
         if peace {
@@ -84,12 +94,23 @@ impl Chaos {
             starts: BTreeMap::new(),
             disks: ChangedDisks::default(),
             churn: Churn::default(),
+            admissions: Admissions::default(),
             spare: Spare::default(),
             injected: BTreeMap::new(),
             observed: Observed::default(),
             stopped: 0,
             killed_while_joint: 0,
         }
+    }
+
+    /// Returns `true` if the seed may have faults of this kind.
+    pub fn has(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    /// The number of times that a node with set-aside data waited, and was admitted again.
+    pub fn readmitted(&self) -> u64 {
+        self.admissions.readmitted
     }
 
     /// Returns `true` if the seed has no random faults.
@@ -221,6 +242,21 @@ impl Chaos {
         self.start(world, Kind::Kill, Fault::Kill(vec![id]), 0);
         self.heal(world);
         Some(id)
+    }
+
+    /// Kills all nodes for a moment, and starts them in another DNS zone.
+    pub fn move_all(&mut self, world: &mut World) {
+        let all = world.layout.machines().collect();
+        self.start(world, Kind::Kill, Fault::Kill(all), 0);
+        world.zone = Zone::MOVED;
+        self.heal(world);
+    }
+
+    /// Starts a follower on an empty disk, unless there is no leader or the seed has no faults.
+    pub fn wipe_follower(&mut self, world: &mut World) {
+        if let Some(id) = self.follower(world) {
+            self.disks.change(world, id, Kind::WipedDisk);
+        }
     }
 
     /// Starts a node on an older copy of its disk. Returns `false` if its peers cannot detect that
@@ -365,7 +401,11 @@ impl Chaos {
                 .insert(leader, world.now_us() + self.rng.between(10_000, 2_000_000));
             self.killed_while_joint += 1;
         }
-        if let Some(kind) = self.churn.tick(world) {
+        if world.layout.has_spare || self.churn.is_removal() {
+            self.admissions.tick(world);
+        }
+        let is_healthy = self.churn.is_removal() && self.is_healthy(world);
+        if let Some(kind) = self.churn.tick(world, is_healthy) {
             self.observed.count(kind);
         }
         for id in world.layout.machines() {

@@ -4,6 +4,7 @@
 mod batches;
 pub mod directed;
 mod exchange;
+mod known_cluster;
 mod newcomers;
 mod operator;
 mod question;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use self::batches::Batches;
+pub use self::known_cluster::KnownCluster;
 pub use self::operator::{Issued, TENANT};
 pub use self::store::Stores;
 use crate::net::{HostId, Net};
@@ -63,6 +65,8 @@ pub struct Clients {
     pub batches: Arc<Batches>,
     /// The node id on each machine.
     pub nodes: Arc<NodeIds>,
+    /// The cluster that the clients name in their requests.
+    pub cluster: Arc<KnownCluster>,
     /// The clients' random number stream.
     pub rng: Rng,
     /// The trace of the run.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use evermind_storage::blocking::{BlockingExecutor, Signal};
+use evermind_storage::data_dir::Mark;
 use evermind_storage::testing::{MemoryTables, Op, SimDisk};
 
 use crate::rng::Rng;
@@ -157,7 +158,22 @@ impl HostDisk {
 
     /// Saves the current checkpoint, so that a power cut can roll back to it.
     pub fn save_table(&self) {
-        *lock(&self.saved) = self.tables.save(&table_dir());
+        if !self.is_marked_removed() {
+            *lock(&self.saved) = self.tables.save(&table_dir());
+        }
+    }
+
+    /// Returns `true` if the next start sets the data aside.
+    pub fn is_marked_removed(&self) -> bool {
+        self.now()
+            .files()
+            .contains(&Mark::Removed.path_in(Path::new(DATA_DIR)))
+    }
+
+    /// Forgets the removed segments and the earlier checkpoint of a node that left the cluster.
+    pub fn forget_node(&self) {
+        lock(&self.archive).clear();
+        lock(&self.saved).clear();
     }
 
     /// Copies the whole disk.
@@ -206,7 +222,10 @@ impl HostDisk {
         }
         let disk = self.now();
         let path = disk.files().into_iter().rfind(|path| match part {
-            Part::Log => path.extension().is_some_and(|end| end == "log"),
+            Part::Log => {
+                path.starts_with(Path::new(DATA_DIR).join("log"))
+                    && path.extension().is_some_and(|end| end == "log")
+            }
             _ => path.starts_with(Path::new(DATA_DIR).join("snapshot")),
         })?;
         let mut bytes = disk.contents(&path);
@@ -247,7 +266,8 @@ impl HostDisk {
         let disk = self.now();
         let (seen, archive) = (disk.clone(), Arc::clone(&self.archive));
         disk.on_call(move |call| {
-            let is_segment = call.path.extension().is_some_and(|end| end == "log");
+            let is_segment = call.path.extension().is_some_and(|end| end == "log")
+                && call.path.starts_with(Path::new(DATA_DIR).join("log"));
             if call.op == Op::Remove && is_segment && seen.files().contains(&call.path) {
                 let name = call.path.file_name().unwrap_or_default();
                 let bytes = seen.contents(&call.path);

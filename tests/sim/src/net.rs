@@ -89,7 +89,11 @@ impl Net {
     pub fn new(hosts: &[HostId], usual: &Link, rng: Rng, trace: Trace) -> Self {
         let mut links = BTreeMap::new();
         for from in hosts {
-            for to in hosts.iter().filter(|to| *to != from) {
+            // A node is one of its own seeds.
+            for to in hosts
+                .iter()
+                .filter(|to| (*from, **to) != (CLIENTS, CLIENTS))
+            {
                 links.insert((*from, *to), usual.clone());
             }
         }
@@ -117,6 +121,16 @@ impl Net {
         let inner = self.lock();
         let links = inner.links.keys().filter(|(from, _)| *from == CLIENTS);
         links.map(|(_, to)| *to).collect()
+    }
+
+    /// Adds a machine that the nodes can reach, and the clients cannot.
+    pub fn add_stranger(&self, host: HostId, usual: &Link) {
+        let nodes = self.nodes();
+        let mut inner = self.lock();
+        for other in nodes.into_iter().chain([host]) {
+            inner.links.insert((host, other), usual.clone());
+            inner.links.insert((other, host), usual.clone());
+        }
     }
 
     /// Changes a link.

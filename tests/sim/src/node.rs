@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, Limits};
-use evermind_lock::names::IdentityId;
+use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
-use evermind_raft::node::{Environment, JoinConfig, LogKept, Node, NodeConfig, Timing};
+use evermind_raft::node::{Environment, JoinConfig, LogKept, Node, NodeConfig, Timing, Waiting};
 use evermind_raft::peer::{Connect, PeerStream, Plain, Secret};
 use evermind_storage::log::LogOptions;
 use openraft::base::BoxFuture;
@@ -46,6 +46,8 @@ pub enum Ended {
 pub struct Seen {
     /// The node, once it has started.
     pub node: Option<Node>,
+    /// The reason why the node has no cluster, until it has started.
+    pub waiting: Waiting,
     /// The exit reason, once the process has exited on its own.
     pub ended: Option<Ended>,
 }
@@ -61,16 +63,33 @@ impl Process {
     }
 }
 
-/// The environment of a process.
-pub struct Machine {
-    /// The id of the machine.
-    pub id: HostId,
-    /// The id of the node; `None` if the cluster assigns it when the node joins.
+/// The deprecated flags of a node.
+#[derive(Default)]
+pub struct Flags {
+    /// The id of the node; `None` if the cluster assigns it.
     pub node: Option<u64>,
     /// The peer addresses of the initial members, by node id.
     pub initial_cluster: BTreeMap<u64, String>,
     /// True if the node bootstraps the cluster when its disk is empty.
     pub bootstraps: bool,
+    /// The settings for joining with a token.
+    pub join: Option<JoinConfig>,
+}
+
+/// The environment of a process.
+pub struct Machine {
+    /// The id of the machine.
+    pub id: HostId,
+    /// The name of the node.
+    pub name: NodeName,
+    /// The machine whose addresses the node advertises: usually its own.
+    pub advertised: HostId,
+    /// The only DNS zone that exists.
+    pub zone: Zone,
+    /// The peer addresses at which the node looks for its cluster.
+    pub seeds: Vec<String>,
+    /// The deprecated flags, for a node without seeds.
+    pub flags: Flags,
     /// The silence after which a learner replaces a voter; `None` disables replacements.
     pub replace_dead_after: Option<Duration>,
     /// The simulated network.
@@ -85,17 +104,31 @@ pub struct Machine {
     pub log_kept: LogKept,
     /// The work budget of one log entry.
     pub apply_budget: ApplyBudget,
-    /// The settings for joining a cluster; `None` for an initial member.
-    pub join: Option<JoinConfig>,
     /// The node's timing profile.
     pub timing: Timing,
     /// The node's leader priority.
     pub leader_preference: u8,
 }
 
-/// The peer address of a machine.
-pub fn address(id: HostId) -> String {
-    format!("n{id}:{PEER_PORT}")
+/// The name of the node on a machine.
+pub fn name(id: HostId) -> NodeName {
+    NodeName::new(&format!("n{id}")).expect("a valid name")
+}
+
+/// A DNS zone: the letter that precedes a machine's id in its host name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Zone(char);
+
+impl Zone {
+    /// The zone in which host names equal node names.
+    pub const FIRST: Self = Self('n');
+    /// The zone after all addresses have changed.
+    pub const MOVED: Self = Self('m');
+
+    /// The peer address of a machine.
+    pub fn address(self, id: HostId) -> String {
+        format!("{}{id}:{PEER_PORT}", self.0)
+    }
 }
 
 /// Timing with faster membership changes than in production, because simulated runs are short.
@@ -107,15 +140,16 @@ pub const TIMING: Timing = Timing {
 
 struct Dialer {
     from: HostId,
+    zone: Zone,
     net: Net,
 }
 
 impl Connect for Dialer {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<PeerStream>> {
-        let (from, net) = (self.from, self.net.clone());
+        let (from, zone, net) = (self.from, self.zone, self.net.clone());
         Box::pin(async move {
             let to = address
-                .strip_prefix('n')
+                .strip_prefix(zone.0)
                 .and_then(|rest| rest.split(':').next())
                 .and_then(|id| id.parse().ok())
                 .ok_or(io::ErrorKind::NotFound)?;
@@ -138,24 +172,28 @@ impl Machine {
             Ok(listener) => listener,
             Err(error) => return refused(error),
         };
-        let callers = match self.net.listen(self.id, HTTP_PORT) {
+        let mut callers = match self.net.listen(self.id, HTTP_PORT) {
             Ok(listener) => listener,
             Err(error) => return refused(error),
         };
         let identity = IdentityId::new(IDENTITY).expect("a valid identity");
+        let waiting = process.seen().waiting.clone();
         let config = NodeConfig {
-            node_id: self.node,
+            name: self.name.clone(),
+            seeds: self.seeds.clone(),
+            waiting: waiting.clone(),
+            node_id: self.flags.node,
             data_dir: PathBuf::from(DATA_DIR),
             peer_listener: Box::new(peers),
-            advertise_peer: address(self.id),
-            advertise_http: format!("http://n{}", self.id),
-            initial_cluster: self.initial_cluster.clone(),
+            advertise_peer: self.zone.address(self.advertised),
+            advertise_http: format!("http://{}{}", self.zone.0, self.advertised),
+            initial_cluster: self.flags.initial_cluster.clone(),
             region: String::new(),
             leader_preference: self.leader_preference,
             replace_dead_after: self.replace_dead_after,
             auto_level_after: None,
-            bootstraps: self.bootstraps,
-            join: self.join.clone(),
+            bootstraps: self.flags.bootstraps,
+            join: self.flags.join.clone(),
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),
             global_prefix: "Evermind".to_owned(),
@@ -175,12 +213,21 @@ impl Machine {
             apply_budget: self.apply_budget,
             connector: Arc::new(Dialer {
                 from: self.id,
+                zone: self.zone,
                 net: self.net.clone(),
             }),
             clocks: Arc::new(self.clock.clone()),
             random: Arc::new(move |bytes| random.fill(bytes)),
         };
-        let node = match Node::start_with(config, environment, self.timing, None).await {
+        let admin = Some(AdminTokens::parse(ADMIN_TOKEN).expect("long enough"));
+        let started = tokio::select! {
+            biased;
+            started = Node::start_with(config, environment, self.timing, None) => started,
+            () = evermind_api::serve_starting(&mut callers, waiting, admin.clone()) => {
+                return Ended::Stopped("the HTTP server stopped".to_owned());
+            }
+        };
+        let node = match started {
             Ok(node) => node,
             Err(error) => {
                 let causes = format!("{:#}", anyhow::Error::from(error));
@@ -189,7 +236,7 @@ impl Machine {
         };
         process.seen().node = Some(node.clone());
         let access = Access {
-            admin: Some(AdminTokens::parse(ADMIN_TOKEN).expect("long enough")),
+            admin,
             ..Access::default()
         };
         let app = App::new(node.clone(), Limits::default(), access);

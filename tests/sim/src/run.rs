@@ -4,6 +4,7 @@ pub mod coverage;
 mod endings;
 pub mod healthy_periods;
 pub mod live_tables;
+mod names;
 pub mod regions;
 pub mod replacements;
 pub mod restore;
@@ -16,6 +17,7 @@ use serde::Serialize;
 
 use self::healthy_periods::HealthyPeriods;
 use self::live_tables::LiveTables;
+use self::names::Names;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
 use crate::clients::directed::{bystanders, hostile, rare};
@@ -46,8 +48,8 @@ const STAY_US: [u64; 6] = [
     1_500_000, 1_500_000, 1_500_000, 1_500_000, 1_500_000, 22_000_000,
 ];
 const CHECK_EVERY_US: u64 = 10_000;
-/// Every n-th seed restores a backup: see [`restore`].
-const RESTORE_EVERY: u64 = 16;
+/// Every n-th seed loses its cluster: see [`restore`].
+const RESTORE_EVERY: u64 = 8;
 /// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
 /// Latency is checked only while there is no fault.
 const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
@@ -114,6 +116,7 @@ impl Report {
 struct Run {
     world: World,
     chaos: Chaos,
+    names: Names,
     invariants: Vec<Box<dyn Invariant>>,
     live: LiveTables,
     periods: HealthyPeriods,
@@ -132,13 +135,14 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed);
     let layout = Layout::draw(&rng.named("layout"));
     let mut world = World::with_layout(&rng, trace.clone(), layout);
-    for id in 1..=layout.voters {
-        world.start(id);
-    }
+    world.start_initial_members();
     world.start_clients(rng.named("how many").between(2, 8));
+    let chaos = Chaos::new(rng.named("chaos"), layout);
+    let names = Names::start(&mut world, &chaos, &rng.named("names"));
     let mut run = Run {
         world,
-        chaos: Chaos::new(rng.named("chaos"), layout),
+        chaos,
+        names,
         invariants: invariants::all(),
         live: LiveTables::default(),
         periods: HealthyPeriods::default(),
@@ -157,6 +161,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let finished = run.add_spare().and_then(|()| run.trouble());
     let finished = finished.and_then(|()| run.ending(&rng));
     let finished = finished.and_then(|()| run.heal());
+    let finished = finished.and_then(|()| run.names.finish(&run.world));
     let finished = finished.and_then(|()| run.live.at_rest(&mut run.world));
     let simulated_us = run.world.now_us();
     run.periods.end(simulated_us);
@@ -189,6 +194,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         ("five voters".to_owned(), u64::from(layout.voters == 5)),
         ("hostile tenant".to_owned(), u64::from(is_hostile)),
     ]);
+    report.reached.extend(run.names.reached);
     coverage::complete(&mut report.reached, &run.chaos);
     report
 }
@@ -213,7 +219,9 @@ impl Run {
 
     /// Starts the spare node, if the cluster has one, once it can join.
     fn add_spare(&mut self) -> Result<(), String> {
-        let Layout { voters, has_spare } = self.world.layout;
+        let Layout {
+            voters, has_spare, ..
+        } = self.world.layout;
         if has_spare {
             self.steps(self.world.bootstrapped_us)?;
             if !self.world.replace_disk(voters + 1) {
@@ -299,6 +307,7 @@ impl Run {
         self.stable_leader.check(&self.world, &self.chaos)?;
         self.short_joint.check(&self.world, &self.chaos)?;
         let view = self.view();
+        self.names.check(&self.world, &view)?;
         for invariant in &mut self.invariants {
             invariant
                 .check(&view)

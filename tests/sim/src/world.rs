@@ -3,6 +3,8 @@
 pub mod clock_rates;
 pub mod layout;
 pub mod place;
+mod processes;
+pub mod stranger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,26 +15,23 @@ use evermind_checker::FastPeriod;
 use evermind_checker::health::is_answered;
 use evermind_checker::history::{Moment, Recorder, Reply};
 use evermind_lock::command::Action;
-use evermind_lock::member::Role;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::ApplyBudget;
-use evermind_raft::node::{JoinConfig, LogKept, Node};
-use evermind_raft::peer::LEADER_PREFERENCE_DEFAULT;
-use evermind_raft::peer::Replaces;
+use evermind_raft::node::{LogKept, Node};
 use evermind_storage::testing::SimDisk;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::clock_rates::ClockRates;
-use self::layout::{Layout, REPLACE_DEAD_AFTER};
+use self::layout::Layout;
 use self::place::Place;
-use crate::clients::{Batches, Clients, Stores};
+use crate::clients::{Batches, Clients, KnownCluster, Stores};
 use crate::clock::HostClock;
-use crate::disk::{Archive, HostDisk};
+use crate::disk::Archive;
 use crate::host::Host;
 use crate::invariants::ClusterView;
 use crate::net::{CLIENTS, HostId, Link, Net};
-use crate::node::{Ended, Machine, Process, TIMING, address};
+use crate::node::{Ended, Zone};
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
@@ -55,6 +54,10 @@ pub struct World {
     pub layout: Layout,
     /// The machines of the nodes.
     pub places: BTreeMap<HostId, Place>,
+    /// A machine that has the configuration of the nodes, and must never become a member.
+    pub stranger: Option<Place>,
+    /// The DNS zone of the nodes' addresses. A process uses the zone that was set at its start.
+    pub zone: Zone,
     /// The state that the clients share.
     pub clients: Clients,
     /// The time by which the first API key exists, in microseconds. Faults start after it.
@@ -96,21 +99,7 @@ impl World {
         let places = layout.machines().map(|id| {
             // The clocks since boot differ.
             let up = Duration::from_millis(setup.between(0, 3_600_000));
-            let place = Place {
-                host: Host::new(rng.named(&format!("host {id}")), HostClock::up_for(up)),
-                disk: HostDisk::new(rng.named(&format!("disk {id}"))),
-                process: Process::default(),
-                node: id,
-                join: None,
-                is_restored: false,
-                timing: TIMING,
-                leader_preference: LEADER_PREFERENCE_DEFAULT,
-                starts: 0,
-                ready_starts: 0,
-                ready: 0,
-                started_us: 0,
-            };
-            (id, place)
+            (id, Place::new(rng, id, up))
         });
         let places = places.collect();
         let clients = Clients {
@@ -121,6 +110,7 @@ impl World {
             numbering: Arc::default(),
             batches: Arc::new(Batches::new(rng.named("batches"))),
             nodes: Arc::default(),
+            cluster: Arc::new(KnownCluster::new(rng.named("known cluster").chance(500))),
             rng: rng.named("clients"),
             trace: trace.clone(),
             stop: Arc::new(AtomicBool::new(false)),
@@ -136,6 +126,8 @@ impl World {
             net,
             layout,
             places,
+            stranger: None,
+            zone: Zone::FIRST,
             clients,
             bootstrapped_us: 1_500_000,
             unsynced_at_cuts: 0,
@@ -278,78 +270,6 @@ impl World {
     /// Returns `true` if every client has finished.
     pub fn clients_are_done(&self) -> bool {
         self.clients.working.load(Ordering::Relaxed) == 0
-    }
-
-    /// Starts a node's process.
-    ///
-    /// # Panics
-    /// If one is running.
-    pub fn start(&mut self, id: HostId) {
-        self.net.power_on(id);
-        let place = self.places.get_mut(&id).expect("a node");
-        place.starts += 1;
-        place.started_us = self.now_us;
-        place.process = Process::default();
-        let rng = self.rng.named(&format!("node {id} start {}", place.starts));
-        let (node, initial_cluster) = if place.is_restored {
-            (place.node, [(place.node, address(id))].into())
-        } else {
-            let initial = (1..=self.layout.voters).map(|id| (id, address(id)));
-            (id, initial.collect())
-        };
-        let machine = Machine {
-            id,
-            node: place.join.is_none().then_some(node),
-            initial_cluster,
-            bootstraps: id == 1 && !place.is_restored,
-            replace_dead_after: self.layout.has_spare.then_some(REPLACE_DEAD_AFTER),
-            net: self.net.clone(),
-            disk: place.disk.clone(),
-            clock: place.host.clock().clone(),
-            rng,
-            log_kept: self.log_kept,
-            apply_budget: self.apply_budget,
-            join: place.join.clone(),
-            timing: place.timing,
-            leader_preference: place.leader_preference,
-        };
-        trace!(self.trace, "node {id} starts");
-        place.host.start(machine.run(place.process.clone()));
-    }
-
-    /// Gives a stopped machine a new disk, with which it joins the cluster: as the spare node,
-    /// if the cluster has one. Returns `false` if no other node can create a join token.
-    pub fn replace_disk(&mut self, id: HostId) -> bool {
-        let others = self.others(id);
-        let token = others.iter().find_map(|other| {
-            let place = &self.places[other];
-            let node = place.process.seen().node.clone()?;
-            // Valid for longer than the largest wall-clock error.
-            let (token, _) =
-                node.join_token(1, Duration::from_hours(2 * 365 * 24), Replaces::ByAddress);
-            // The reservation may arrive after the joining node.
-            place.host.spawn(async move {
-                let _ = node.reserve_id(&token).await;
-            });
-            Some(token)
-        });
-        let Some(token) = token else { return false };
-        let number = self.retired.len();
-        let rng = self.rng.named(&format!("new disk {number}"));
-        let place = self.places.get_mut(&id).expect("a node");
-        let old = std::mem::replace(&mut place.disk, HostDisk::new(rng));
-        self.retired
-            .push((place.node, old.now().fork(), old.archive()));
-        place.join = Some(JoinConfig {
-            members: others.into_iter().map(address).collect(),
-            token,
-            role: if self.layout.has_spare {
-                Role::Learner
-            } else {
-                Role::Voter
-            },
-        });
-        true
     }
 
     /// Runs a task on the leader's machine.
@@ -523,6 +443,9 @@ impl World {
                 place.node = node;
                 self.clients.nodes.set(*id, node);
             }
+        }
+        if let Some(stranger) = &mut self.stranger {
+            stranger.host.tick(TICK_US);
         }
         self.clients_host.tick(TICK_US);
         if self.now_us.is_multiple_of(SAVE_TABLES_EVERY_US) {

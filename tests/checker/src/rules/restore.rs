@@ -15,9 +15,9 @@ use crate::verdict::{Verdict, Violation};
 /// A restore from a backup, on the history's clock.
 #[derive(Debug, Clone, Copy)]
 pub struct Restore {
-    /// Time just before the backup was requested.
-    pub backup_began: Moment,
-    /// Time at which the new cluster started. Every later reply is from the new cluster.
+    /// Time just before the backup was requested; `None` if the new cluster starts without one.
+    pub backup_began: Option<Moment>,
+    /// Time at which the new cluster started. Every later reply is from the new cluster, or is 421.
     pub started: Moment,
     /// The time in which the new cluster grants no lock, in ms.
     pub hold_off_ms: u64,
@@ -56,6 +56,17 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
     for record in records.iter().filter(|r| r.returned > restore.started) {
         let session = record.session().and_then(|id| sessions.get(id));
         let has_old_session = session.is_some_and(|s| s.opened.returned <= restore.started);
+        match record.reply {
+            // The request named another cluster, and nothing was done.
+            Reply::Refused { status: 421, .. } => continue,
+            // A cluster that starts without a backup has no API key at first.
+            Reply::Refused { status: 401, .. }
+                if restore.backup_began.is_none() && record.returned < restore.hold_off_ends() =>
+            {
+                continue;
+            }
+            _ => {}
+        }
         let (name, is_right) = match record.op {
             Op::Acquire { .. } if record.returned < restore.hold_off_ends() => {
                 let is_held_off =
@@ -95,6 +106,8 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
 /// Returns `true` if the client of `extend` has held `grant` since before the backup.
 fn is_in_backup(grant: &Grant<'_>, extend: &Record, restore: &Restore) -> bool {
     (grant.key, grant.uuid) == (&extend.key, &extend.uuid)
-        && grant.acked < restore.backup_began
+        && restore
+            .backup_began
+            .is_some_and(|began| grant.acked < began)
         && extend.returned < grant.until
 }

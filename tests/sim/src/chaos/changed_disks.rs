@@ -185,7 +185,8 @@ impl ChangedDisks {
             }
             _ => false,
         };
-        if !explains {
+        // Only a removal may make a node set its data aside.
+        if !explains || world.places[&id].disk.is_marked_removed() {
             return Err(format!(
                 "node {id} exited without reporting {:?}: {ended:?}",
                 changed.kind

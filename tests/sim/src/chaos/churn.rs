@@ -9,6 +9,7 @@ use evermind_raft::node::Node;
 
 use super::Kind;
 use crate::net::HostId;
+use crate::node::name;
 use crate::trace;
 use crate::world::World;
 
@@ -36,6 +37,10 @@ pub(super) struct Churn(Option<Change>);
 impl Churn {
     pub(super) fn is_under_way(&self) -> bool {
         self.0.is_some()
+    }
+
+    pub(super) fn is_removal(&self) -> bool {
+        (self.0.as_ref()).is_some_and(|change| change.kind == Kind::Remove)
     }
 
     /// Starts a change. Returns `false` if another is in progress, or a node is missing.
@@ -77,8 +82,9 @@ impl Churn {
         world.leader().filter(|_| change.was_joint)
     }
 
-    /// Advances the change. Returns its kind once all nodes are voters again.
-    pub(super) fn tick(&mut self, world: &World) -> Option<Kind> {
+    /// Advances the change. Returns its kind once all nodes are voters again. `is_healthy` is true
+    /// if no fault is active.
+    pub(super) fn tick(&mut self, world: &World, is_healthy: bool) -> Option<Kind> {
         let change = self.0.as_mut()?;
         let now_us = world.now_us();
         if now_us < change.asked_us + ASK_EVERY_US {
@@ -106,11 +112,17 @@ impl Churn {
         }
         let is_asked = member.is_none_or(|member| member.wanted == Some(role));
         if change.kind != Kind::NewDisk && !is_asked {
-            let action = Action::ChangeMember(ChangeMember {
-                node: change.node,
-                role,
-                replaces: None,
-            });
+            // A fault could delay a removal by name until the machine has joined again.
+            let action = if role == Role::Leaving && world.layout.has_names() && is_healthy {
+                let name = name(change.id);
+                Action::AdmitName { name, role }
+            } else {
+                Action::ChangeMember(ChangeMember {
+                    node: change.node,
+                    role,
+                    replaces: None,
+                })
+            };
             world.spawn_at_leader(async move {
                 let _ = tokio::time::timeout(Duration::from_secs(5), leader.decide(action)).await;
             });
@@ -119,7 +131,7 @@ impl Churn {
     }
 
     /// Handles a process exit. Returns `true` if the node was removed from the cluster; its machine
-    /// then rejoins with a new disk.
+    /// then rejoins: by name on the same disk, or with a token and a new disk.
     pub(super) fn ended(&self, world: &mut World, id: HostId, why: &str) -> bool {
         let is_removed = why.contains(REMOVED);
         let is_expected = self.0.as_ref().is_some_and(|change| change.id == id);
@@ -127,7 +139,7 @@ impl Churn {
             return false;
         }
         world.kill(id);
-        world.replace_disk(id)
+        world.layout.has_names() || world.replace_disk(id)
     }
 }
 

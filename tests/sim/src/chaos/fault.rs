@@ -65,7 +65,7 @@ kinds! {
     RotSnapshot,
     /// A row is damaged in a stopped node's checkpoint. It must rebuild the checkpoint.
     RotTable,
-    /// A node starts with an empty disk, and must stop: its votes are lost.
+    /// A node without seeds starts with an empty disk, and must stop: its votes are lost.
     WipedDisk,
     /// A node starts with an older copy of its disk, and must stop.
     OldDisk,
@@ -77,7 +77,7 @@ kinds! {
     Transfer,
     /// A machine loses its disk, and joins with a new one at its old address.
     NewDisk,
-    /// The operator removes a node. Its machine joins again, with a new disk.
+    /// The operator removes a node. Its machine joins again, with an empty data directory.
     Remove,
     /// The operator demotes a voter to a learner, and promotes it again.
     Demote,

@@ -1,7 +1,7 @@
 //! A cluster with a spare node: a learner that replaces a dead voter without an operator.
 //!
 //! Ordinary faults cause the replacements. The replaced node exits when it returns, and its machine
-//! joins with a new disk as the next spare node.
+//! joins with an empty data directory as the next spare node.
 
 use super::Kind;
 use super::churn::{REMOVED, is_whole};
@@ -68,7 +68,7 @@ impl Spare {
         }
         world.kill(id);
         // Without a join token it starts on its old disk, and exits again.
-        self.replaced += u64::from(world.replace_disk(id));
+        self.replaced += u64::from(world.layout.has_names() || world.replace_disk(id));
         true
     }
 }

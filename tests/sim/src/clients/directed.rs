@@ -1,9 +1,10 @@
-//! Clients with a script: a hostile tenant, rare refusals, and the clients of a restore.
+//! Clients with a script: a bootstrap, a hostile tenant, rare refusals, and the clients of a restore.
 //!
 //! The hostile tenant and the rare refusals have identities of their own. Their requests are not in
 //! the history, but the checker replays them from the log, and compares the resulting tables and
 //! events with the reference model.
 
+pub mod bootstrap;
 pub mod bystanders;
 pub mod hostile;
 pub mod rare;

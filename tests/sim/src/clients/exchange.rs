@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Details, HolderView, Moment, NoReply, Record, Reply};
-use http::{HeaderName, Method, Request, Response, header};
+use http::{HeaderName, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -306,8 +306,9 @@ impl<'a> Exchange<'a> {
     pub(super) async fn send(
         &mut self,
         node: HostId,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
     ) -> Option<Response<Incoming>> {
+        self.clients.cluster.name_in(request.headers_mut());
         let now = self.clients.now();
         let is_usable = |open: &Open| open.node == node && now.0 - open.used.0 < IDLE_NS_MAX;
         if !self.open.as_ref().is_some_and(is_usable) {
@@ -335,6 +336,8 @@ impl<'a> Exchange<'a> {
         open.sender.ready().await.ok()?;
         let response = open.sender.send_request(request).await.ok();
         open.used = self.clients.now();
-        response
+        let response = response?;
+        let is_wrong_cluster = response.status() == StatusCode::MISDIRECTED_REQUEST;
+        (self.clients.cluster.learn(response.headers()) || is_wrong_cluster).then_some(response)
     }
 }

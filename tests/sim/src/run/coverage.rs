@@ -7,12 +7,13 @@ use evermind_checker::log_checker::coverage_names;
 
 use crate::chaos::{Chaos, Kind};
 
-/// Record layouts, batches, client behaviours, events and ends of waits.
+/// Record layouts, batches, bootstraps, client behaviours, events, recoveries and ends of waits.
 const SITUATIONS: &[&str] = &[
     "action Acquire with options",
     "action CreateApiKey with options",
     "action Extend with options",
     "action Release with options",
+    "all addresses changed",
     "batch Idempotency-Key",
     "batch acquire",
     "batch extend",
@@ -28,6 +29,12 @@ const SITUATIONS: &[&str] = &[
     "batch without a response: ConnectionClosed",
     "batch without a response: Disconnected",
     "batch without a response: Unwritten",
+    "bootstrap from a backup",
+    "bootstrap of a new cluster after a loss",
+    "bootstrap repeated",
+    "bootstrap with a crash",
+    "bootstrap with a wiped disk",
+    "bootstrap with two operators",
     "client acquire in the hold-off",
     "client attached again after an absence",
     "client downgrade",
@@ -43,11 +50,14 @@ const SITUATIONS: &[&str] = &[
     "client read of a lock delay",
     "client read of a released lock",
     "client readers at once",
+    "client refused by the old cluster",
     "client server-made uuid",
     "client session closed by force",
     "client session lock",
     "client uuid used again",
     "client wait abandoned",
+    "clone with data exits",
+    "empty clone waits",
     "events after a cursor",
     "events after a snapshot",
     "events extended",
@@ -55,6 +65,18 @@ const SITUATIONS: &[&str] = &[
     "events refused CursorGone",
     "events session_ended",
     "events with heldMs",
+    "hold-off ended by the operator",
+    "restore with join tokens",
+    "restore with names",
+    "second machine with a name waits",
+    "setup Flags",
+    "setup Names",
+    "setup Version1",
+    "stray machine waits",
+    "superseded although its name was removed",
+    "superseded at the start",
+    "superseded while serving",
+    "two wiped disks wait",
     "wait Detached",
     "wait outcome Granted",
     "wait refused LimitMismatch",
@@ -121,6 +143,7 @@ pub fn complete(reached: &mut BTreeMap<String, u64>, chaos: &Chaos) {
         "leader killed in joint consensus".to_owned(),
         chaos.killed_while_joint(),
     );
+    reached.insert("removed node admitted again".to_owned(), chaos.readmitted());
     reached.insert("dead voter replaced".to_owned(), chaos.replaced());
 }
 

@@ -1,17 +1,19 @@
 //! The directed faults with which a seed ends: cases that random faults rarely produce.
 
 use evermind_checker::log_checker::LiveView;
-use evermind_lock::command::{Action, AddMember, EvictWaiter, KeyHash};
+use evermind_lock::command::{Action, AddMember, EvictWaiter, JoinMember, KeyHash};
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_lock::member::{NodeInfo, Role};
 use evermind_lock::names::{IdentityId, Key, Resource};
-use evermind_lock::outcome::Outcome;
+use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
 
 use super::Run;
 use crate::clients::directed::bystanders;
-use crate::node::IDENTITY;
+use crate::net::HostId;
+use crate::node::{IDENTITY, name};
 use crate::rng::Rng;
 use crate::world::World;
+use crate::world::stranger::{Claim, STRANGER};
 
 /// Share of seeds with faults that end with [`Run::absence`], in parts per thousand.
 const ABSENCE_PER_MILLE: u64 = 500;
@@ -31,15 +33,32 @@ const OLD_DISK_PER_MILLE: u64 = 300;
 const DECIDED_WITHIN_US: u64 = 100_000;
 /// A spare node has replaced a dead voter after this time, which includes an election.
 const REPLACED_WITHIN_US: u64 = 8_000_000;
+/// Share of seeds with names and faults that end with [`Run::new_addresses`], per thousand.
+const NEW_ADDRESSES_PER_MILLE: u64 = 120;
+/// Share of the other such seeds without a stranger that end with [`Run::cloned_disk`].
+const CLONE_PER_MILLE: u64 = 200;
+/// Share of seeds without names that end with [`Run::wiped_disk`], per thousand.
+const WIPED_DISK_PER_MILLE: u64 = 200;
+/// A clone of a running node exits within this time.
+const CLONE_EXITS_WITHIN_US: u64 = 10_000_000;
 
 impl Run {
     /// Runs the directed fault of the seed, if it has one. [`Run::heal`] ends the fault.
     pub(super) fn ending(&mut self, rng: &Rng) -> Result<(), String> {
         if self.chaos.is_peaceful() {
             self.refused_changes()?;
+            self.refused_joins()?;
         }
+        let has_names = self.world.layout.has_names() && !self.chaos.is_peaceful();
+        let may_clone = has_names && self.world.stranger.is_none();
         if self.world.layout.has_spare {
             self.dead_voter()
+        } else if has_names && rng.named("addresses").chance(NEW_ADDRESSES_PER_MILLE) {
+            self.new_addresses()
+        } else if may_clone && rng.named("clone").chance(CLONE_PER_MILLE) {
+            self.cloned_disk(&rng.named("original"))
+        } else if !self.world.layout.has_names() && rng.named("wipe").chance(WIPED_DISK_PER_MILLE) {
+            self.wiped_disk()
         } else if rng.named("absence").chance(ABSENCE_PER_MILLE) {
             self.absence()
         } else if rng.named("long absence").chance(LONG_ABSENCE_PER_MILLE) {
@@ -89,6 +108,108 @@ impl Run {
         Ok(())
     }
 
+    /// Proposes joins that the table must refuse, for the same reason.
+    fn refused_joins(&mut self) -> Result<(), String> {
+        const ABSENT: HostId = 8;
+        let (zone, first) = (self.world.zone, self.world.places[&1].node);
+        let member = self
+            .world
+            .node(1)
+            .and_then(|node| node.read_local(|table| table.member(first)?.disk));
+        let first_disk = member.ok_or("no disk recorded: node 1")?;
+        let join = |named, at, disk| {
+            let info = NodeInfo {
+                peer: zone.address(at),
+                ..NodeInfo::default()
+            };
+            Action::JoinMember(JoinMember {
+                name: name(named),
+                disk,
+                info,
+            })
+        };
+        let admit = |role| Action::AdmitName {
+            name: name(ABSENT),
+            role,
+        };
+        let refused = |why| Outcome::Refused(Refusal::Member(why));
+        for (action, expected) in [
+            (join(ABSENT, ABSENT, 0), refused(MemberRefusal::NotAdmitted)),
+            (join(1, ABSENT, 0), refused(MemberRefusal::NameInUse(first))),
+            (admit(Role::Voter), Outcome::Done),
+            (
+                join(ABSENT, 1, 0),
+                refused(MemberRefusal::AddressInUse(first)),
+            ),
+            (
+                join(ABSENT, ABSENT, first_disk),
+                refused(MemberRefusal::DiskInUse(first)),
+            ),
+            (admit(Role::Leaving), Outcome::Done),
+        ] {
+            let mut decided = self.world.decide(action.clone());
+            self.steps(DECIDED_WITHIN_US)?;
+            let outcome = decided.try_recv();
+            if outcome != Ok(expected) {
+                return Err(format!("wrong outcome: {action:?} gave {outcome:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the faults. Returns `true` if the cluster soon has no membership change in progress.
+    fn is_quiet_again(&mut self) -> Result<bool, String> {
+        let serves = self.serves_again()?;
+        self.steps(WAIT_BEFORE_US)?;
+        Ok(serves && self.chaos.is_quiet(&self.world))
+    }
+
+    /// Restarts all nodes at new addresses, with new seeds. The old addresses no longer resolve.
+    fn new_addresses(&mut self) -> Result<(), String> {
+        if self.is_quiet_again()? {
+            self.chaos.move_all(&mut self.world);
+        }
+        Ok(())
+    }
+
+    /// Starts a second machine on a copy of a running node's disk. The copy must exit without ever
+    /// serving, and the original must keep running.
+    fn cloned_disk(&mut self, rng: &Rng) -> Result<(), String> {
+        if !self.is_quiet_again()? {
+            return Ok(());
+        }
+        let original = rng.between(1, self.world.layout.voters);
+        self.world.start_stranger(Claim {
+            name: original,
+            address: rng.pick(&[original, STRANGER]),
+            disk: Some(original),
+        });
+        let by_us = self.world.now_us() + CLONE_EXITS_WITHIN_US;
+        while let Some(clone) = &mut self.world.stranger {
+            let ended = clone.process.seen().ended.clone();
+            if ended.is_some() && !clone.disk.is_marked_removed() {
+                clone.host.kill();
+                self.names.count("clone with data exits", 1);
+                break;
+            }
+            if clone.is_ready() || self.world.now_us() > by_us {
+                return Err(format!(
+                    "clone not refused: of node {original}; exit: {ended:?}"
+                ));
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Starts a node without seeds on an empty disk.
+    fn wiped_disk(&mut self) -> Result<(), String> {
+        if self.is_quiet_again()? {
+            self.chaos.wipe_follower(&mut self.world);
+        }
+        Ok(())
+    }
+
     /// Restarts a node, and then starts it on a copy of its disk from before that restart.
     fn old_disk(&mut self) -> Result<(), String> {
         if !self.serves_again()? {
@@ -109,11 +230,7 @@ impl Run {
 
     /// Kills a voter, and checks that the spare node replaces it.
     fn dead_voter(&mut self) -> Result<(), String> {
-        if !self.serves_again()? {
-            return Ok(());
-        }
-        self.steps(WAIT_BEFORE_US)?;
-        if !self.chaos.is_quiet(&self.world) {
+        if !self.is_quiet_again()? {
             return Ok(());
         }
         let Some(dead) = self.chaos.kill_voter(&mut self.world) else {

@@ -6,11 +6,13 @@ use evermind_raft::node::{Node, Remembered};
 use serde::Serialize;
 
 use crate::chaos::is_whole;
+use crate::clients::directed::bootstrap::Bootstrap;
 use crate::net::HostId;
 use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::world::World;
+use crate::world::layout::{Layout, Setup};
 
 /// This machine is never replaced, so it sees all other nodes come and go.
 const SURVIVOR: HostId = 1;
@@ -38,9 +40,23 @@ pub struct Report {
 /// # Errors
 /// If a replacement times out, a node id is reused, or per-node state has grown.
 pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
-    let mut world = World::new(&Rng::new(seed).named("replacements"), trace.clone());
-    for id in NODES {
-        world.start(id);
+    let rng = Rng::new(seed).named("replacements");
+    let setup = rng.pick(&[Setup::Names, Setup::Names, Setup::Flags]);
+    let mut world = World::with_layout(
+        &rng,
+        trace.clone(),
+        Layout {
+            setup,
+            ..Layout::THREE
+        },
+    );
+    world.start_initial_members();
+    if world.layout.has_names() {
+        let bootstrap = Bootstrap {
+            members: world.seeds(),
+            ..Bootstrap::default()
+        };
+        world.add_client(|clients| async move { bootstrap.finish(&clients, SURVIVOR).await });
     }
     // Wait until the initial members' addresses are recorded: they determine which member a new
     // node replaces.

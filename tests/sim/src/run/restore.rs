@@ -1,65 +1,160 @@
-//! One seed in which a cluster is lost, and a new cluster is restored from a backup.
+//! One seed in which a cluster is lost, and an operator replaces it.
 //!
-//! The backup is taken under load. The old cluster serves for some more seconds, and then loses all
-//! its disks. The new cluster has the default hold-off and the default first fencing token. Two
-//! nodes join it during the hold-off, and its leader loses its power. The same clients run
-//! throughout, and [`check_restore`] judges what they saw.
+//! A backup is taken under load, and the old cluster serves for some more seconds. Then it suffers
+//! a [`Loss`], and the operator makes a [`Recovery`]. The new cluster has the default first fencing
+//! token, and the default hold-off of a restore. In half of the seeds the hold-off is 24 h, and the
+//! operator ends it after the default time. The leader loses its power during the hold-off. The same
+//! clients run throughout, and [`check_restore`] judges what they saw.
 
-use std::path::Path;
+mod bootstrap;
+mod command;
+mod losses;
+mod scene;
+
 use std::sync::Arc;
 
+use bytes::Bytes;
 use evermind_checker::history::{Moment, Reply};
 use evermind_checker::rules::restore::{Restore, check_restore};
-use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::{Action, ChangeMember};
+use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::member::Role;
-use evermind_lock::names::AuditText;
 use evermind_lock::outcome::{MemberRefusal, Outcome as Decided, Refusal};
-use evermind_lock::table::Restoration;
-use evermind_raft::node::Clocks as _;
-use evermind_storage::restore::{self, NewCluster, OldState};
+use evermind_storage::restore::default_hold_off_ms;
 use evermind_storage::state_machine::BackupFile;
-use evermind_storage::testing::InlineExecutor;
 
+use self::scene::{SECOND_US, Scene};
 use super::Report;
 use super::verdict::Outcome;
 use crate::chaos::is_whole;
+use crate::clients::KnownCluster;
+use crate::clients::directed::bootstrap::Bootstrap;
 use crate::clients::directed::survivors::{self, Plan};
-use crate::disk::{DATA_DIR, HostDisk};
 use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
 use crate::world::World;
+use crate::world::layout::{Layout, Setup};
 
-const SECOND_US: u64 = 1_000_000;
-/// Each step that waits for the cluster completes within this time.
-const WITHIN_US: u64 = 15 * SECOND_US;
+/// The way in which the old cluster is lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    /// All machines start again with empty disks.
+    AllDisks,
+    /// Two machines start again with empty disks.
+    TwoDisks,
+    /// All machines lose their power. Two come back with their data after the recovery.
+    Outage {
+        /// True if they cannot reach the restored node at first.
+        is_partitioned: bool,
+    },
+    /// All machines lose their power, and get new disks and join tokens after the recovery.
+    WithFlags,
+}
+
+/// The command with which the operator creates the new cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Recovery {
+    /// `evermind restore` on the first machine.
+    Restore,
+    /// `evermind cluster bootstrap --from`.
+    FromBackup,
+    /// `evermind cluster bootstrap --new-cluster`.
+    NewCluster,
+}
+
+/// The scripts of the seeds, all equally likely.
+const SCRIPTS: [(Loss, Recovery); 12] = [
+    (Loss::AllDisks, Recovery::Restore),
+    (Loss::AllDisks, Recovery::FromBackup),
+    (Loss::AllDisks, Recovery::NewCluster),
+    (Loss::AllDisks, Recovery::NewCluster),
+    (Loss::TwoDisks, Recovery::FromBackup),
+    (Loss::TwoDisks, Recovery::NewCluster),
+    (
+        Loss::Outage {
+            is_partitioned: false,
+        },
+        Recovery::Restore,
+    ),
+    (
+        Loss::Outage {
+            is_partitioned: false,
+        },
+        Recovery::Restore,
+    ),
+    (
+        Loss::Outage {
+            is_partitioned: true,
+        },
+        Recovery::Restore,
+    ),
+    (
+        Loss::Outage {
+            is_partitioned: true,
+        },
+        Recovery::Restore,
+    ),
+    (Loss::WithFlags, Recovery::Restore),
+    (Loss::WithFlags, Recovery::Restore),
+];
 
 /// Runs a seed.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed).named("restore");
-    let mut world = World::new(&rng, trace.clone());
-    for id in NODES {
-        world.start(id);
+    let (loss, recovery) = rng.pick(&SCRIPTS);
+    trace!(trace, "script: {loss:?}, {recovery:?}");
+    let setup = if loss == Loss::WithFlags {
+        Setup::Flags
+    } else {
+        Setup::Names
+    };
+    let mut world = World::with_layout(
+        &rng,
+        trace.clone(),
+        Layout {
+            setup,
+            ..Layout::THREE
+        },
+    );
+    if let Loss::Outage { is_partitioned } = loss {
+        // Without a partition, the nodes alone must protect clients that name no cluster.
+        world.clients.cluster = Arc::new(KnownCluster::new(is_partitioned));
     }
+    world.start_initial_members();
     for plan in plans(&rng) {
         world.add_client(move |clients| survivors::work(clients, plan));
     }
-    let mut outcome = Outcome::default();
-    match run(&mut world, &rng) {
-        Ok(restore) => {
-            let history = world.clients.recorder.with(std::mem::take);
-            let is_granted = |reply| matches!(reply, &Reply::Granted { .. });
-            let grants = history.records.iter().filter(|r| is_granted(&r.reply));
-            outcome.grants = grants.count() as u64;
-            outcome.verdict = check_restore(&history, &restore);
-            let last_voter = "refused Member LastVoter".to_owned();
-            outcome.verdict.reached.insert(last_voter, 1);
-        }
-        Err(why) => outcome.broken = Some(why),
+    let mut scene = Scene {
+        world,
+        rng,
+        reached: Vec::new(),
+        may_exit: Vec::new(),
+    };
+    let outcome = match run(&mut scene, loss, recovery) {
+        Ok(restore) => judge(&scene, &restore),
+        Err(why) => Outcome {
+            broken: Some(why),
+            ..Outcome::default()
+        },
+    };
+    Report::new(seed, &scene.world, outcome)
+}
+
+fn judge(scene: &Scene, restore: &Restore) -> Outcome {
+    let history = scene.world.clients.recorder.with(std::mem::take);
+    let is_granted = |reply| matches!(reply, &Reply::Granted { .. });
+    let grants = history.records.iter().filter(|r| is_granted(&r.reply));
+    let mut verdict = check_restore(&history, restore);
+    for name in &scene.reached {
+        *verdict.reached.entry((*name).to_owned()).or_default() += 1;
     }
-    Report::new(seed, &world, outcome)
+    Outcome {
+        grants: grants.count() as u64,
+        verdict,
+        ..Outcome::default()
+    }
 }
 
 /// Two clients keep a lock for the whole run. The others compete in pairs.
@@ -84,132 +179,145 @@ fn plans(rng: &Rng) -> Vec<Plan> {
     (0..10).map(plan).collect()
 }
 
-fn run(world: &mut World, rng: &Rng) -> Result<Restore, String> {
-    steps(world, rng.between(3 * SECOND_US, 6 * SECOND_US))?;
-    let backup_began = now(world);
-    let mut backup = world.add_client(survivors::back_up);
-    steps(world, rng.between(2 * SECOND_US, 5 * SECOND_US))?;
+fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, String> {
+    if scene.world.layout.has_names() {
+        let members = scene.world.seeds();
+        scene.bootstrap(&Bootstrap {
+            members,
+            ..Bootstrap::default()
+        })?;
+    }
+    scene.pause(3 * SECOND_US, 6 * SECOND_US)?;
+    let backup_began = scene.now();
+    let mut backup = scene.world.add_client(survivors::back_up);
+    scene.pause(2 * SECOND_US, 5 * SECOND_US)?;
     let backup = backup.try_recv().ok().flatten();
-    let backup = backup.ok_or("no backup: the download failed")?.to_vec();
-    for id in NODES {
-        world.power_off(id);
-    }
-    steps(world, rng.between(SECOND_US / 5, 3 * SECOND_US))?;
-
-    let hold_off_ms = restore(world, rng, backup).map_err(|why| format!("no restore: {why:#}"))?;
-    let restore = Restore {
-        backup_began,
-        started: now(world),
-        hold_off_ms,
-    };
-    world.start(NODES[0]);
-    until(world, "the restored node leads", |w| w.leader().is_some())?;
-    refuses_to_lose_its_voter(world)?;
-    for id in &NODES[1..] {
-        if !world.replace_disk(*id) {
-            return Err("no node can create a join token".to_owned());
+    let backup = backup.ok_or("no backup: the download failed")?;
+    match loss {
+        Loss::AllDisks => scene.lose_all_disks()?,
+        Loss::TwoDisks => scene.lose_two_disks()?,
+        Loss::Outage { .. } | Loss::WithFlags => {
+            for id in NODES {
+                scene.world.power_off(id);
+            }
+            scene.pause(SECOND_US / 5, 3 * SECOND_US)?;
         }
-        world.start(*id);
     }
-    until(world, "the other nodes join", is_whole)?;
-    let leader = world.leader().unwrap_or(NODES[0]);
-    world.power_off(leader);
-    steps(world, rng.between(0, 2 * SECOND_US))?;
-    world.start(leader);
 
-    let ends_us = restore.hold_off_ends().0 / 1_000;
-    steps(world, ends_us.saturating_sub(world.now_us()))?;
-    until(world, "a lock is granted", |w| w.has_granted_since(ends_us))?;
-    steps(world, 3 * SECOND_US)?;
-    world.stop_clients();
-    until(world, "the clients finish", World::clients_are_done)?;
+    let (started, ends_hold_off) = (scene.now(), scene.rng.chance(500));
+    let recovered = recover(scene, recovery, backup, ends_hold_off);
+    let restore = Restore {
+        backup_began: (recovery != Recovery::NewCluster).then_some(backup_began),
+        started,
+        hold_off_ms: recovered?,
+    };
+    if matches!(loss, Loss::Outage { .. } | Loss::WithFlags) {
+        refuses_to_lose_its_voter(scene)?;
+        if let Loss::Outage { is_partitioned } = loss {
+            scene.bring_back_old_nodes(is_partitioned)?;
+        }
+        for id in &NODES[1..] {
+            scene.wipe(*id)?;
+        }
+    }
+    scene.until("the other nodes join", is_whole)?;
+    let leader = scene.world.leader().unwrap_or(NODES[0]);
+    scene.world.power_off(leader);
+    scene.pause(0, 2 * SECOND_US)?;
+    scene.world.start(leader);
+
+    let Moment(ends_ns) = restore.hold_off_ends();
+    let ends_us = ends_ns / 1_000;
+    scene.steps(ends_us.saturating_sub(scene.world.now_us()))?;
+    if ends_hold_off {
+        end_hold_off(scene)?;
+    }
+    scene.until("a lock is granted", |world| {
+        world.has_granted_since(ends_us)
+    })?;
+    scene.steps(3 * SECOND_US)?;
+    scene.world.stop_clients();
+    scene.until("the clients finish", World::clients_are_done)?;
     Ok(restore)
 }
 
-/// Does on the first machine what `evermind restore` does. Returns the hold-off, in ms.
-fn restore(world: &mut World, rng: &Rng, backup: Vec<u8>) -> anyhow::Result<u64> {
-    let backup = BackupFile::from_bytes(backup)?;
-    let header = backup.header();
-    let last = header.state.last_applied;
-    let old = OldState {
-        cluster: header.cluster,
-        last: last.ok_or_else(|| anyhow::anyhow!("the backup is empty"))?,
-        table: backup.load()?.freeze(),
-    };
-    let place = world.places.get_mut(&NODES[0]).expect("a node");
-    let (now_ms, next) = (place.host.clock().wall_ms(), old.table.next_fencing_token());
-    let age_ms = now_ms - header.wall_ms;
-    let restoration = Restoration {
-        token_floor: restore::default_token_floor(next, age_ms, now_ms, rng.number()),
-        hold_off_ms: restore::default_hold_off_ms(&old.table),
-    };
-    trace!(world.trace, "restore: {restoration:?}");
-    let mut new = NewCluster {
-        id: Default::default(),
-        disk: rng.number().into(),
-        restoration,
-    };
-    rng.fill(&mut new.id);
-    let text = AuditText::new("restore-backup")?;
-    let event = AuditEvent {
-        at_ms: now_ms,
-        entry: AuditEntry {
-            by: text.clone(),
-            address: text.clone(),
-            request: text.clone(),
-            action: text.clone(),
-            details: text,
-        },
-        outcome: None,
-    };
-    place.disk = HostDisk::new(rng.named("restored disk"));
-    let (disk, executor) = (Arc::new(place.disk.now()), Arc::new(InlineExecutor));
-    let written = restore::write_to(disk, executor, Path::new(DATA_DIR), old, new, event);
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    place.node = runtime.block_on(written)?;
-    place.is_restored = true;
-    // A restore that has returned must survive a power cut.
-    place.disk.power_cut();
-    Ok(restoration.hold_off_ms)
-}
-
-/// Tries to demote the restored node while it is the only member.
-fn refuses_to_lose_its_voter(world: &mut World) -> Result<(), String> {
-    let mut decided = world.decide(Action::ChangeMember(ChangeMember {
-        node: world.places[&NODES[0]].node,
-        role: Role::Learner,
-        replaces: None,
-    }));
-    steps(world, SECOND_US / 2)?;
-    match decided.try_recv() {
-        Ok(Decided::Refused(Refusal::Member(MemberRefusal::LastVoter))) => Ok(()),
-        other => Err(format!("demotion of the last voter: {other:?}")),
-    }
-}
-
-fn now(world: &World) -> Moment {
-    Moment(world.now_us() * 1_000)
-}
-
-fn until(world: &mut World, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), String> {
-    let by_us = world.now_us() + WITHIN_US;
-    while !is_so(world) {
-        if world.now_us() > by_us {
-            let nodes = world.view(None).nodes;
-            return Err(format!("{what}: not in time; nodes: {nodes:?}"));
+/// Creates the new cluster. Returns the default hold-off in ms. If `is_longest`, the cluster has a
+/// hold-off of 24 h instead.
+fn recover(
+    scene: &mut Scene,
+    recovery: Recovery,
+    bytes: Bytes,
+    is_longest: bool,
+) -> Result<u64, String> {
+    let failed = |why: &dyn std::fmt::Display| format!("no restore: {why:#}");
+    let backup = BackupFile::from_bytes(bytes.to_vec()).map_err(|why| failed(&why))?;
+    let default_ms = default_hold_off_ms(&backup.load().map_err(|why| failed(&why))?.freeze());
+    let given_ms = is_longest.then_some(LEASE_MS_MAX);
+    let members = scene.world.seeds();
+    let name = match recovery {
+        Recovery::Restore => {
+            let world = &mut scene.world;
+            if world.places[&NODES[0]].host.is_running() {
+                world.power_off(NODES[0]);
+            }
+            let restored =
+                command::restore(world, &scene.rng, &backup, given_ms.unwrap_or(default_ms));
+            restored.map_err(|why| failed(&why))?;
+            world.start(NODES[0]);
+            scene.until("the restored node leads", |world| world.leader().is_some())?;
+            if scene.world.layout.has_names() {
+                "restore with names"
+            } else {
+                "restore with join tokens"
+            }
         }
-        steps(world, SECOND_US / 20)?;
+        Recovery::FromBackup => {
+            scene.bootstrap(&Bootstrap {
+                members,
+                hold_off_ms: given_ms,
+                backup: Some(bytes),
+            })?;
+            "bootstrap from a backup"
+        }
+        Recovery::NewCluster => {
+            scene.bootstrap(&Bootstrap {
+                members,
+                hold_off_ms: given_ms.or(Some(default_ms)),
+                backup: None,
+            })?;
+            "bootstrap of a new cluster after a loss"
+        }
+    };
+    scene.reached.push(name);
+    Ok(default_ms)
+}
+
+fn end_hold_off(scene: &mut Scene) -> Result<(), String> {
+    scene.until("a node leads", |world| world.leader().is_some())?;
+    let mut decided = scene.world.decide(Action::EndHoldOff);
+    scene.steps(SECOND_US)?;
+    match decided.try_recv() {
+        Ok(Decided::Done) => scene
+            .reached
+            .extend(["action EndHoldOff", "hold-off ended by the operator"]),
+        other => return Err(format!("end of the hold-off: {other:?}")),
     }
     Ok(())
 }
 
-fn steps(world: &mut World, us: u64) -> Result<(), String> {
-    let until_us = world.now_us() + us;
-    while world.now_us() < until_us {
-        world.tick();
+/// Tries to demote the restored node while it is the only member.
+fn refuses_to_lose_its_voter(scene: &mut Scene) -> Result<(), String> {
+    let mut decided = scene.world.decide(Action::ChangeMember(ChangeMember {
+        node: scene.world.places[&NODES[0]].node,
+        role: Role::Learner,
+        replaces: None,
+    }));
+    scene.steps(SECOND_US / 2)?;
+    match decided.try_recv() {
+        Ok(Decided::Refused(Refusal::Member(MemberRefusal::LastVoter))) => {
+            scene.reached.push("refused Member LastVoter")
+        }
+        other => return Err(format!("demotion of the last voter: {other:?}")),
     }
-    match NODES.iter().find_map(|id| world.ended(*id)) {
-        Some(ended) => Err(format!("a node exited without a fault: {ended:?}")),
-        None => Ok(()),
-    }
+    Ok(())
 }

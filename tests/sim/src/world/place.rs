@@ -1,10 +1,16 @@
 //! A node's machine, and the settings of its next process.
 
-use evermind_raft::node::{JoinConfig, Node, Timing};
+use std::time::Duration;
 
+use evermind_raft::node::{JoinConfig, Node, Timing};
+use evermind_raft::peer::LEADER_PREFERENCE_DEFAULT;
+
+use crate::clock::HostClock;
 use crate::disk::HostDisk;
 use crate::host::Host;
-use crate::node::Process;
+use crate::net::HostId;
+use crate::node::{Process, TIMING};
+use crate::rng::Rng;
 
 /// The machine of a node.
 pub struct Place {
@@ -16,7 +22,7 @@ pub struct Place {
     pub process: Process,
     /// The id of the machine's node. It changes when the machine rejoins with a new disk.
     pub node: u64,
-    /// The settings with which the node joined; `None` for an initial member.
+    /// The settings with which the node joined by token; `None` for any other node.
     pub join: Option<JoinConfig>,
     /// True if the node is the initial member of a cluster that was restored from a backup.
     pub is_restored: bool,
@@ -35,6 +41,31 @@ pub struct Place {
 }
 
 impl Place {
+    /// A machine with an empty disk and no process, which has been running for the time `up`.
+    pub(super) fn new(rng: &Rng, id: HostId, up: Duration) -> Self {
+        Self {
+            host: Host::new(rng.named(&format!("host {id}")), HostClock::up_for(up)),
+            disk: HostDisk::new(rng.named(&format!("disk {id}"))),
+            process: Process::default(),
+            node: id,
+            join: None,
+            is_restored: false,
+            timing: TIMING,
+            leader_preference: LEADER_PREFERENCE_DEFAULT,
+            starts: 0,
+            ready_starts: 0,
+            ready: 0,
+            started_us: 0,
+        }
+    }
+
+    /// Returns `true` if the machine's node has no cluster, and gives a reason that contains `why`.
+    pub fn waits_because(&self, why: &str) -> bool {
+        let seen = self.process.seen();
+        let waits = self.host.is_running() && seen.node.is_none() && seen.ended.is_none();
+        waits && seen.waiting.reason().contains(why)
+    }
+
     /// Returns `true` if the machine's node is running and ready.
     pub fn is_ready(&self) -> bool {
         let seen = self.process.seen();

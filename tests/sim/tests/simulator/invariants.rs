@@ -5,6 +5,8 @@ use evermind_sim::invariants::{self, ClusterView};
 
 fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, ClusterStatus) {
     let status = ClusterStatus {
+        pending: Vec::new(),
+        voter_sets: Vec::new(),
         id,
         role: if leads { Role::Leader } else { Role::Follower },
         leader: leads.then_some(id),

@@ -1,13 +1,18 @@
 //! The rules across a restore.
 
 use super::*;
+use crate::history::Moment;
 use crate::history::sessions::{OpenSession, SessionOp};
 use crate::rules::restore::{Restore, check_restore};
 
 /// The rules that the script violates, with a backup at 100 ms and a hold-off from 200 to 300 ms.
 fn broken(script: &Script) -> Vec<Check> {
+    broken_after(Some(ms(100)), script)
+}
+
+fn broken_after(backup_began: Option<Moment>, script: &Script) -> Vec<Check> {
     let restore = Restore {
-        backup_began: ms(100),
+        backup_began,
         started: ms(200),
         hold_off_ms: 100,
     };
@@ -20,6 +25,7 @@ fn every_acquire_in_the_hold_off_is_refused() {
     let at = |reply| broken(&Script::new().add(ACQUIRE, "a", (250, 251), reply));
     assert_eq!(at(refused(503, "restoring")), []);
     assert_eq!(at(Reply::Unknown), []);
+    assert_eq!(at(refused(421, "wrong_cluster")), []);
     assert_eq!(at(refused(423, "lock_held")), [Check::Restore]);
     assert_eq!(at(granted(9, 10, 0)), [Check::Restore]);
 }
@@ -49,6 +55,19 @@ fn only_a_grant_from_after_the_backup_may_be_lost() {
     };
     assert_eq!(lost(50), [Check::Restore]);
     assert_eq!(lost(150), []);
+}
+
+#[test]
+fn a_cluster_without_a_backup_has_no_old_leases_and_at_first_no_api_key() {
+    let script = Script::new().add(ACQUIRE, "a", (250, 251), refused(401, "unauthorized"));
+    assert_eq!(broken(&script), [Check::Restore]);
+    assert_eq!(broken_after(None, &script), []);
+    let script = Script::new().grant("a", (50, 51), 1, 500);
+    let extend = Op::Extend { extend_by_ms: 1 };
+    let script = script.add(extend, "a", (210, 211), refused(404, "lock_not_found"));
+    assert_eq!(broken_after(None, &script), []);
+    let script = script.grant("b", (310, 311), 2, 100);
+    assert_eq!(broken_after(None, &script), [Check::MutualExclusion]);
 }
 
 #[test]

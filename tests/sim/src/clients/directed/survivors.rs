@@ -109,7 +109,10 @@ impl Survivor<'_> {
             _ => return,
         }
         question.op = Op::Release;
-        while !is_answered(&self.ask(&mut question).await) {
+        let is_done = |reply: &Reply| {
+            is_answered(reply) && !matches!(reply, Reply::Refused { status: 421, .. })
+        };
+        while !is_done(&self.ask(&mut question).await) {
             self.pause().await;
         }
     }

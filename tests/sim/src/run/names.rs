@@ -1,0 +1,114 @@
+//! The part of an ordinary seed that needs names: the bootstrap, and a stranger with an empty disk.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::oneshot;
+
+use crate::chaos::{Chaos, Kind, NOT_ADMITTED};
+use crate::clients::directed::bootstrap::Bootstrap;
+use crate::invariants::ClusterView;
+use crate::node::Zone;
+use crate::rng::Rng;
+use crate::world::World;
+use crate::world::stranger::{Claim, STRANGER};
+
+/// A hold-off that ends before the first fault, in ms.
+const SHORT_HOLD_OFF_MS: u64 = 400;
+
+/// Runs the bootstrap and the stranger of a seed, and checks their effects.
+#[derive(Default)]
+pub(super) struct Names {
+    operator: Option<oneshot::Receiver<Result<u64, String>>>,
+    /// The stranger's coverage name, and a part of the reason for which it must wait.
+    stranger: Option<(&'static str, &'static str)>,
+    /// Coverage counters.
+    pub(super) reached: BTreeMap<String, u64>,
+}
+
+impl Names {
+    /// Starts the operator and perhaps a stranger, if the nodes have seeds.
+    pub(super) fn start(world: &mut World, chaos: &Chaos, rng: &Rng) -> Self {
+        let mut names = Self::default();
+        names.count(&format!("setup {:?}", world.layout.setup), 1);
+        if !world.layout.has_names() {
+            return names;
+        }
+        let bootstrap = Bootstrap {
+            members: world.seeds(),
+            hold_off_ms: rng.chance(200).then_some(SHORT_HOLD_OFF_MS),
+            backup: None,
+        };
+        names.operator = Some(world.add_client(|clients| bootstrap.repeat(clients)));
+        let victim = rng.between(1, world.layout.voters);
+        // A name that is admitted again goes to the first machine that claims it.
+        let keeps_names = !world.layout.has_spare && !chaos.has(Kind::Remove);
+        let (name, address, expected) = match rng.between(1, 8) {
+            1 => (STRANGER, STRANGER, ("stray machine waits", NOT_ADMITTED)),
+            2 | 3 if keeps_names => (
+                victim,
+                STRANGER,
+                ("second machine with a name waits", "only a node with both"),
+            ),
+            4 => (
+                victim,
+                victim,
+                ("empty clone waits", "another node responds"),
+            ),
+            _ => return names,
+        };
+        world.start_stranger(Claim {
+            name,
+            address,
+            disk: None,
+        });
+        names.stranger = Some(expected);
+        names
+    }
+
+    pub(super) fn count(&mut self, name: &str, count: u64) {
+        self.reached.insert(name.to_owned(), count);
+    }
+
+    /// Checks that a stranger with an empty disk keeps waiting, and that no stranger is a member.
+    pub(super) fn check(&mut self, world: &World, view: &ClusterView) -> Result<(), String> {
+        let Some(place) = &world.stranger else {
+            return Ok(());
+        };
+        let address = Zone::FIRST.address(STRANGER);
+        let mut members = view.nodes.iter().flat_map(|(_, _, status)| &status.members);
+        if let Some(member) = members.find(|member| member.peer == address) {
+            return Err(format!("stranger is a member: {member:?}"));
+        }
+        if let Some((name, why)) = self.stranger {
+            if !place.waits_because("") {
+                let ended = place.process.seen().ended.clone();
+                return Err(format!("stranger does not wait: {name}; exit: {ended:?}"));
+            }
+            if place.waits_because(why) {
+                self.count(name, 1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the operator's result and the recorded addresses, in a cluster that has recovered.
+    pub(super) fn finish(&mut self, world: &World) -> Result<(), String> {
+        if let Some(mut operator) = self.operator.take() {
+            let repeated = operator
+                .try_recv()
+                .map_err(|_| "no result of the bootstrap")??;
+            self.count("bootstrap repeated", repeated);
+        }
+        if world.zone == Zone::MOVED {
+            for (_, _, status) in world.view(None).nodes {
+                let mut peers: Vec<_> = status.members.iter().map(|m| m.peer.clone()).collect();
+                peers.sort();
+                if peers != world.seeds() {
+                    return Err(format!("old addresses remain: {status:?}"));
+                }
+            }
+            self.count("all addresses changed", 1);
+        }
+        Ok(())
+    }
+}
