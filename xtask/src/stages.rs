@@ -113,6 +113,7 @@ const STAGES: &[Stage] = &[
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
     Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
+    Stage::new("scenarios", Part::Upgrade, Extent::Nightly, &[GIT, TAR], upgrade::scenarios),
     Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], packages),
 ];
 
@@ -228,7 +229,8 @@ mod tests {
         assert!(quick.iter().all(|name| usual.contains(name)));
         assert!(usual.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
-        assert_eq!(all.len() + 1, STAGES.len(), "only dist waits for the night");
+        assert!(!all.contains(&"scenarios"));
+        assert_eq!(all.len() + 2, STAGES.len(), "only two wait for the night");
         assert_eq!(quick, ["fmt", "tidy", "tests"]);
     }
 

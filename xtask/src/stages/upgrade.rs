@@ -17,6 +17,16 @@ pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
     Ok(Found::Passed(format!("from {}", &RELEASE[..7])))
 }
 
+/// Runs the operating procedures and accidents of `tests/scenarios`, one at a time. One of them
+/// starts with the last release.
+pub(super) fn scenarios(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "scenarios"]);
+    command.args(["--", "--nocapture", "--test-threads=1"]);
+    command.env("EVERMIND_PREVIOUS", build(workspace, RELEASE)?);
+    process::run(command)?;
+    Ok(Found::Passed(String::new()))
+}
+
 /// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
 pub(crate) fn run(workspace: &Workspace, from: &str) -> Result<()> {
     let previous = match std::fs::canonicalize(from) {
