@@ -26,7 +26,6 @@ pub(crate) mod auth;
 mod codec;
 mod endpoint;
 mod enrolment;
-mod enrolment_messages;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -36,7 +35,6 @@ mod inbound;
 mod limits;
 mod outbound;
 mod purpose;
-mod survey;
 mod task;
 mod transport;
 
@@ -51,8 +49,9 @@ pub use endpoint::config::PeerConfig;
 pub(crate) use endpoint::heartbeat_acks::HeartbeatAcks;
 pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
+pub use enrolment::messages::{EnrolReply, EnrolRequest, Survey, SurveyedMember};
+pub(crate) use enrolment::survey::{SurveyError, Surveyed, survey, survey_all};
 pub(crate) use enrolment::{answers_at, ask, serve_questions};
-pub use enrolment_messages::{EnrolReply, EnrolRequest, Survey, SurveyedMember};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
 };
@@ -61,7 +60,6 @@ pub use limits::*;
 pub use outbound::openraft_network::{PeerNetwork, PeerNetworkFactory};
 pub use outbound::{ForwardError, PeerClient, ReadIndexError, SnapshotSource};
 pub use purpose::Purpose;
-pub(crate) use survey::{SurveyError, Surveyed, survey, survey_all};
 pub use transport::{
     Connect, Listen, PeerStream, Plain, SecureSession, Side, Stream, Tcp, Wrap, Wrapped,
 };

@@ -3,6 +3,10 @@
 //! Each request has its own connection, with the usual handshake. The handshake verifies only the
 //! cluster secret, because the node may not have an id yet.
 
+pub(super) mod messages;
+pub(super) mod survey;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
@@ -11,13 +15,17 @@ use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use self::messages::{EnrolReply, EnrolRequest};
 use super::auth::identity::Contact;
 use super::codec::frame::{FrameError, FrameReader};
 use super::codec::messages::{Kind, MessageError, decode};
 use super::endpoint::PeerEndpoint;
-use super::enrolment_messages::{EnrolReply, EnrolRequest};
 use super::handshake::Handshake;
-use super::limits::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX};
+use super::inbound::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
+use super::limits::{
+    CONNECTIONS_MAX, FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX, UNAUTHENTICATED_CONNECTIONS_MAX,
+    UNAUTHENTICATED_CONNECTIONS_PER_ADDRESS_MAX,
+};
 use super::outbound::{ConnectionError, dial};
 use super::purpose::Purpose;
 use super::transport::{Listen, PeerStream, Side};
@@ -36,7 +44,7 @@ pub(crate) async fn ask(
 }
 
 /// Sends a request on an authenticated connection, and waits up to `within` for the reply.
-pub(super) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut FrameReader<R>,
     writer: &mut W,
     request: &EnrolRequest,
@@ -108,21 +116,29 @@ pub(crate) async fn serve_questions(
     /// The pause after a failed accept, which usually means that no file descriptors are left.
     const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
     let reply = &reply;
-    let serve = async |stream| {
-        let within = endpoint.config.handshake;
-        let served = timeout(within, serve_question(endpoint, stream, reply)).await;
+    let serve = async |stream, slot: UnauthenticatedConnection| {
+        let (within, replaced) = (endpoint.config.handshake, slot.replaced.clone());
+        let served = tokio::select! {
+            biased;
+            served = timeout(within, serve_question(endpoint, stream, slot, reply)) => served,
+            () = replaced.cancelled() => return,
+        };
         if let Ok(Err(error)) = served {
             tracing::debug!(%error, "enrolment connection closed");
         }
     };
+    let unauthenticated = Arc::new(UnauthenticatedConnections::new(
+        UNAUTHENTICATED_CONNECTIONS_MAX,
+        UNAUTHENTICATED_CONNECTIONS_PER_ADDRESS_MAX,
+    ));
     let mut open = FuturesUnordered::new();
     while !is_done() {
         tokio::select! {
             biased;
             Some(()) = open.next() => {}
-            accepted = listener.accept(), if open.len() < UNAUTHENTICATED_CONNECTIONS_MAX => {
+            accepted = listener.accept(), if open.len() < CONNECTIONS_MAX => {
                 match accepted {
-                    Ok((stream, _)) => open.push(serve(stream)),
+                    Ok((stream, from)) => open.push(serve(stream, unauthenticated.enter(from.ip()).0)),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a peer");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -136,6 +152,7 @@ pub(crate) async fn serve_questions(
 async fn serve_question(
     endpoint: &PeerEndpoint,
     stream: PeerStream,
+    slot: UnauthenticatedConnection,
     reply: &impl Fn(EnrolRequest) -> EnrolReply,
 ) -> Result<(), ConnectionError> {
     let wrapped = endpoint.wrap.wrap(stream, Side::Acceptor).await;
@@ -150,6 +167,7 @@ async fn serve_question(
     }
     .accept()
     .await?;
+    slot.authenticated();
     reader.allow(FRAME_BYTES_MAX);
     let answered = answer(&mut reader, &mut writer, async |request| reply(request));
     answered.await.map_err(|error| match error {

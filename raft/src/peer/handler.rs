@@ -13,7 +13,7 @@ use openraft::raft::{
 };
 
 use super::auth::identity::Contact;
-use super::enrolment_messages::{EnrolReply, EnrolRequest};
+use super::enrolment::messages::{EnrolReply, EnrolRequest};
 
 /// A stream of append requests from the leader, in order.
 pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;

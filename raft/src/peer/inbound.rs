@@ -5,7 +5,7 @@ mod clones;
 mod connection;
 mod server;
 mod snapshot;
-mod unauthenticated;
+pub(super) mod unauthenticated;
 
 pub use self::server::{PeerServer, serve};
 

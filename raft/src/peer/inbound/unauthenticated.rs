@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 const PEER_ADDRESSES_MAX: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct UnauthenticatedConnections {
+pub(in crate::peer) struct UnauthenticatedConnections {
     max: usize,
     max_per_address: usize,
     state: Mutex<State>,
@@ -29,16 +29,16 @@ struct State {
 
 /// A registered unauthenticated connection. Dropping it frees its slot.
 #[derive(Debug)]
-pub(super) struct UnauthenticatedConnection {
+pub(in crate::peer) struct UnauthenticatedConnection {
     all: Arc<UnauthenticatedConnections>,
     number: u64,
     from: IpAddr,
     /// Cancelled when this connection is evicted to admit a newer connection.
-    pub(super) replaced: CancellationToken,
+    pub(in crate::peer) replaced: CancellationToken,
 }
 
 impl UnauthenticatedConnections {
-    pub(super) fn new(max: usize, max_per_address: usize) -> Self {
+    pub(in crate::peer) fn new(max: usize, max_per_address: usize) -> Self {
         Self {
             max,
             max_per_address,
@@ -47,7 +47,10 @@ impl UnauthenticatedConnections {
     }
 
     /// Registers a connection. The returned flag is `true` if another was evicted to make room.
-    pub(super) fn enter(self: &Arc<Self>, from: IpAddr) -> (UnauthenticatedConnection, bool) {
+    pub(in crate::peer) fn enter(
+        self: &Arc<Self>,
+        from: IpAddr,
+    ) -> (UnauthenticatedConnection, bool) {
         let mut state = self.state.lock();
         let has_replaced = state.make_room(from, self.max, self.max_per_address);
         let number = state.next;
@@ -93,7 +96,7 @@ impl State {
 impl UnauthenticatedConnection {
     /// Stops counting this connection as unauthenticated, and exempts its IP address from the
     /// per-address limit on unauthenticated connections.
-    pub(super) fn authenticated(self) {
+    pub(in crate::peer) fn authenticated(self) {
         let mut state = self.all.state.lock();
         state.peer_addresses.retain(|ip| *ip != self.from);
         state.peer_addresses.push(self.from);

@@ -10,13 +10,13 @@ use evermind_lock::names::NodeName;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::auth::certificate::host_of;
-use super::auth::identity::Contact;
-use super::endpoint::PeerEndpoint;
-use super::enrolment::call;
-use super::enrolment_messages::{EnrolReply, EnrolRequest, Survey};
-use super::outbound::{ConnectionError, authenticate};
-use super::purpose::Purpose;
+use super::call;
+use super::messages::{EnrolReply, EnrolRequest, Survey};
+use crate::peer::auth::certificate::host_of;
+use crate::peer::auth::identity::Contact;
+use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::outbound::{ConnectionError, authenticate};
+use crate::peer::purpose::Purpose;
 
 /// The reply of one authenticated node.
 #[derive(Debug, Clone)]

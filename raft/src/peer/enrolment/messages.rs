@@ -1,4 +1,4 @@
-//! Survey, bootstrap and join messages: see [`super::enrolment`].
+//! Survey, bootstrap and join messages: see the [parent module](super).
 
 use evermind_lock::command::NodeId;
 use evermind_lock::member::Role;
@@ -6,7 +6,7 @@ use evermind_lock::names::NodeName;
 use evermind_storage::data_dir::{BootstrapPlan, ClusterId};
 use serde::{Deserialize, Serialize};
 
-use super::auth::join_token::{JoinToken, Replaces};
+use crate::peer::auth::join_token::{JoinToken, Replaces};
 
 /// A survey, bootstrap or join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
