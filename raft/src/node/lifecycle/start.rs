@@ -7,10 +7,12 @@ use std::sync::atomic::AtomicBool;
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_storage::data_dir::{DataDir, DirLock, Enrolment};
 use evermind_storage::log::LogStore;
-use evermind_storage::state_machine::{CheckpointTask, Checkpointer, SnapshotStore};
+use evermind_storage::state_machine::{
+    CheckpointTask, Checkpointer, SnapshotStore, StateMachine, StateMachineHandle,
+};
 use parking_lot::Mutex;
 
-use super::config::{Environment, NodeConfig, StartError, Timing};
+use super::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 use super::identity::{check_certificate, enrol, first_addresses, identity, in_environment, info};
 use super::shutdown::{BackgroundTasks, Resources, SharedCheckpoints, StopReason};
 use super::storage::{Storage, open_dir};
@@ -27,9 +29,10 @@ use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::lanes::Lanes;
+use crate::node::writes::operation_tracker::ProposerQueue;
 use crate::node::writes::proposer;
 use crate::node::{Inner, Node, tasks};
-use crate::peer::{self, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
+use crate::peer::{self, AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
 
 impl Node {
     /// Starts a node on this machine's disk and clocks. Blocks the calling thread while the log and
@@ -75,12 +78,7 @@ impl Node {
         let recorded = table.read(|table| table.member_name(id).cloned());
         check_certificate(&config, id, recorded)?;
         let addresses = first_addresses(&config, &dir, joined);
-        let clocks = Arc::clone(&environment.clocks);
-        let (state, queue) =
-            NodeState::new(id, dir.incarnation(), clocks, table, addresses.clone());
-        state.statistics.expect_failover(timing.failover);
-        let planned = own.plan.iter().flat_map(|plan| &plan.members);
-        (state.peers).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
+        let (state, queue) = node_state(&dir, &environment, timing, table, addresses.clone());
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
@@ -97,14 +95,8 @@ impl Node {
         let endpoint = Arc::new(in_environment(endpoint, &config, &environment, timing));
         let peers = PeerClient::new(Arc::clone(&endpoint));
         let snapshots = storage.state_machine.snapshots();
-        let failed = |error: &dyn std::fmt::Display| StartError::Consensus(error.to_string());
-        let raft_config =
-            consensus::config(timing, config.log_kept.entries).map_err(|error| failed(&error))?;
-        let network = PeerNetworkFactory::new(peers.clone());
-        let (log, state_machine) = (storage.log.clone(), storage.state_machine);
-        let raft = Raft::build(id, Arc::new(raft_config), network, log, state_machine)
-            .await
-            .map_err(|error| failed(&error))?;
+        let stores = (storage.log.clone(), storage.state_machine);
+        let raft = build_raft(id, timing, config.log_kept, &peers, stores).await?;
         let handler = Arc::new(Handler {
             state: Arc::clone(&state),
             raft: raft.clone(),
@@ -152,12 +144,8 @@ impl Node {
         ));
         let log = (storage.log.clone(), config.log_kept.bytes);
         start_snapshot_tasks(&background, &state, &raft, log, snapshots);
-        let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
-        background.spawn(tasks::checkpoints::run(
-            state.applied.subscribe(),
-            state.table.clone(),
-            Arc::clone(&checkpoints),
-        ));
+        let checkpoints =
+            start_checkpoints(&background, &state, storage.checkpointer, &environment);
 
         Ok(Node {
             inner: Arc::new(Inner {
@@ -184,6 +172,36 @@ impl Node {
             }),
         })
     }
+}
+
+fn node_state(
+    dir: &DataDir,
+    environment: &Environment,
+    timing: Timing,
+    table: StateMachineHandle,
+    addresses: AddressBook,
+) -> (Arc<NodeState>, ProposerQueue) {
+    let clocks = Arc::clone(&environment.clocks);
+    let (state, queue) = NodeState::new(dir.node(), dir.incarnation(), clocks, table, addresses);
+    state.statistics.expect_failover(timing.failover);
+    let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
+    (state.peers).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
+    (state, queue)
+}
+
+/// Builds consensus, without running it.
+async fn build_raft(
+    id: NodeId,
+    timing: Timing,
+    log_kept: LogKept,
+    peers: &PeerClient,
+    (log, state_machine): (LogStore, StateMachine),
+) -> Result<Raft, StartError> {
+    let failed = |error: &dyn std::fmt::Display| StartError::Consensus(error.to_string());
+    let config = consensus::config(timing, log_kept.entries).map_err(|error| failed(&error))?;
+    let network = PeerNetworkFactory::new(peers.clone());
+    let built = Raft::build(id, Arc::new(config), network, log, state_machine);
+    built.await.map_err(|error| failed(&error))
 }
 
 /// Writes the first log entry, if this node coordinates a bootstrap. `configured` are the initial
@@ -279,10 +297,12 @@ fn start_snapshot_tasks(
 }
 
 fn start_checkpoints(
+    background: &BackgroundTasks,
     state: &Arc<NodeState>,
     checkpointer: Checkpointer,
     environment: &Environment,
 ) -> SharedCheckpoints {
+    let (applied, table) = (state.applied.subscribe(), state.table.clone());
     let state = Arc::clone(state);
     let failed = move |error| {
         state
@@ -290,5 +310,11 @@ fn start_checkpoints(
             .request(StopReason::Checkpoint(Arc::new(error)));
     };
     let checkpoints = CheckpointTask::start(checkpointer, &*environment.executor, failed);
-    Arc::new(Mutex::new(Some(checkpoints)))
+    let checkpoints = Arc::new(Mutex::new(Some(checkpoints)));
+    background.spawn(tasks::checkpoints::run(
+        applied,
+        table,
+        Arc::clone(&checkpoints),
+    ));
+    checkpoints
 }
