@@ -124,7 +124,7 @@ fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Durably moves those of the files `names` that exist.
+/// Durably moves the files `names`, skipping any that do not exist.
 fn move_files(
     disk: &dyn Disk,
     from: &Path,

@@ -39,7 +39,7 @@ impl PeerDirectory {
         self.names.lock().get(&node).cloned()
     }
 
-    /// Adds names of members. Keeps those of the [`MEMBERS_MAX`] newest ids.
+    /// Adds names of members. Keeps only the [`MEMBERS_MAX`] newest ids.
     pub(crate) fn hear_names(&self, heard: impl Iterator<Item = (NodeId, NodeName)>) {
         let mut names = self.names.lock();
         names.extend(heard);

@@ -42,7 +42,7 @@ pub(super) enum Committed {
     Backup(Box<Restore>),
 }
 
-/// Runs bootstraps until one commits: those that the operator requests, and that of `--found`.
+/// Runs bootstraps until one commits: on the operator's request, or because of `--found`.
 pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Committed, StartError> {
     let requested = async {
         let mut requests = node.waiting.requests();
