@@ -78,7 +78,7 @@ impl Seeds {
         Ok(())
     }
 
-    /// Surveys the seeds while there is no leader or a member is unreachable.
+    /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.
     pub(crate) async fn run(self) {
         if self.seeds.is_empty() && self.join.is_empty() {
             return;
@@ -88,10 +88,14 @@ impl Seeds {
         loop {
             sleep(pause).await;
             let idle_since = Instant::now();
-            tokio::select! {
-                biased;
-                () = self.peers.endpoint().unreachable.notified() => {}
-                _ = leader.wait_for(|leader| *leader == LeaderHint::None) => {}
+            // After a restore the other names are pending. Their machines may be restored too.
+            let has_pending = |table: &LockTable| table.pending_names().next().is_some();
+            if !self.state.table.read(has_pending) {
+                tokio::select! {
+                    biased;
+                    () = self.peers.endpoint().unreachable.notified() => {}
+                    _ = leader.wait_for(|leader| *leader == LeaderHint::None) => {}
+                }
             }
             pause = if idle_since.elapsed() > PAUSE_MAX {
                 PAUSE_MIN
