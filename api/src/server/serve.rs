@@ -48,7 +48,7 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_millis(20);
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The interval at which the accept loop checks whether evicted connections have closed.
-const CLEARING_PAUSE: Duration = Duration::from_millis(1);
+pub(super) const CLEARING_PAUSE: Duration = Duration::from_millis(1);
 
 /// The response to a request whose head did not arrive in time.
 const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nserver: evermind\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";

@@ -5,7 +5,6 @@ mod bootstrap;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,20 +16,22 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use self::bootstrap::Bootstrap;
 use super::app::request_id;
 use super::listen::Listen;
+use super::serve::CLEARING_PAUSE;
 use crate::admission::rate_limit::AddressRate;
+use crate::admission::slots::{Slot, Slots};
 use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{HEAD_BYTES_MAX, Limits};
 use crate::request::auth::check_admin_token;
 use crate::routes::read::livez;
 
-const CONNECTIONS_MAX: usize = 64;
+/// At this number, a new connection evicts one of the address that has the most.
+const CONNECTIONS_MAX: usize = 256;
 
 /// The maximum lifetime of a connection. Each connection serves one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,21 +62,21 @@ pub async fn serve_starting(
         admin_tokens,
         address_rate: AddressRate::new(Limits::default().address_requests_per_second),
     });
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Arc::new(Slots::new(CONNECTIONS_MAX));
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await;
+        while slots.is_clearing() {
+            sleep(CLEARING_PAUSE).await;
+        }
         let Ok((opening, from)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let node = Arc::clone(&node);
+        let (node, slot) = (Arc::clone(&node), slots.take(from.ip()));
         tokio::spawn(async move {
-            let _slot = slot;
-            let is_bootstrap = AtomicBool::new(false);
             let served = async {
                 let Ok(stream) = opening.await else { return };
                 let service = service_fn(|request| {
-                    let answer = node.answer(request, from.ip(), &is_bootstrap);
+                    let answer = node.answer(request, from.ip(), &slot);
                     async move { Ok::<_, Infallible>(answer.await) }
                 });
                 let _ = http1::Builder::new()
@@ -86,7 +87,7 @@ pub async fn serve_starting(
             };
             let expired = async {
                 sleep(CONNECTION_TIMEOUT).await;
-                if is_bootstrap.load(Ordering::Relaxed) {
+                if slot.has_key() {
                     sleep(BOOTSTRAP_TIMEOUT).await;
                 }
             };
@@ -94,18 +95,19 @@ pub async fn serve_starting(
                 biased;
                 () = served => {}
                 () = expired => {}
+                () = slot.evicted() => {}
             }
         });
     }
 }
 
 impl Starting {
-    /// Answers one request. Sets `is_bootstrap` once a bootstrap is authorised.
+    /// Answers one request. Protects `slot` from eviction once a bootstrap is authorised.
     async fn answer(
         &self,
         request: Request<Incoming>,
         from: IpAddr,
-        is_bootstrap: &AtomicBool,
+        slot: &Slot,
     ) -> Response<Body> {
         let id = request_id(request.headers());
         let (text, operation) = (id.to_str().unwrap_or_default(), LockOperation::of(&request));
@@ -115,7 +117,9 @@ impl Starting {
                 "/readyz" => return Err(Problem::new(Code::NotReady, self.waiting.reason())),
                 "/admin/cluster/bootstrap" if request.method() == Method::POST => {
                     let by = self.operator(request.headers(), from)?;
-                    is_bootstrap.store(true, Ordering::Relaxed);
+                    if !slot.accept_key() {
+                        return Err(Problem::new(Code::NotReady, "too many connections"));
+                    }
                     return self.bootstrap.serve(request, (&by, from, text)).await;
                 }
                 // The command asks this first, and so finds a wrong token before an upload.

@@ -1,6 +1,8 @@
 //! `evermind cluster bootstrap`.
 
 use std::fs;
+use std::io::{ErrorKind, Read as _};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::json;
@@ -192,4 +194,27 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
     assert!(shown.contains("healthy: 3 of 3"), "{shown}");
     fs::remove_file(&backup).unwrap();
     assert!(succeeds(&cluster, &restore).stderr.contains("not restored"));
+}
+
+/// Without eviction, the node would close the first connection only at its timeout, and leave the
+/// later ones in the listen backlog, in front of the operator and the other nodes.
+#[test]
+fn an_empty_node_evicts_idle_connections_instead_of_queueing_new_ones() {
+    let cluster = TestCluster::prepare_named(&[]);
+    cluster.node(1).start();
+    await_empty(&cluster, 1);
+    for (address, count) in [(cluster.node(1).http, 400), (cluster.peer_address(1), 200)] {
+        let connect = |_| TcpStream::connect(address).unwrap();
+        let mut idle: Vec<_> = (0..count).map(connect).collect();
+        // Timeouts alone would take three rounds, of 3 s or more, to reach this connection.
+        let evicted = &mut idle[140];
+        evicted
+            .set_read_timeout(Some(Duration::from_secs(8)))
+            .unwrap();
+        let read = evicted.read_to_end(&mut Vec::new());
+        assert!(
+            !read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock),
+            "{address}"
+        );
+    }
 }
