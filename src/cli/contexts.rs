@@ -28,7 +28,7 @@ const LOCK_POLL: Duration = Duration::from_millis(10);
 pub(crate) struct Context {
     /// The URLs of the nodes. The credentials are sent to no other URL.
     pub(crate) urls: Vec<String>,
-    /// The names of the nodes that were given to `evermind init`.
+    /// The initial members of a bootstrap: the hosts of `evermind init`, and the voters added since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) nodes: Vec<String>,
     /// The cluster's id and first fencing token, as `ID/FIRST`. `None` before the bootstrap.

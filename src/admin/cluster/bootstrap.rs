@@ -43,7 +43,7 @@ use crate::cli::output;
 #[command(verbatim_doc_comment)]
 #[allow(clippy::doc_markdown, reason = "the help is plain text")]
 pub(super) struct Args {
-    /// Peer addresses of the initial members [default: the hosts given to `evermind init`]
+    /// Peer addresses of the initial members [default: the nodes of the context]
     #[arg(value_name = "HOST[:PEERPORT]")]
     members: Vec<PeerAddress>,
     /// Replace a cluster that has lost all its data with an empty cluster. With LOST_ID, only if

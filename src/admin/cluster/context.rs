@@ -1,5 +1,7 @@
 //! Keeps the URLs of a context in step with the names of its cluster.
 
+use std::collections::BTreeSet;
+
 use evermind_client::Endpoint;
 use evermind_lock::names::NodeName;
 use evermind_process::exit::Failure;
@@ -41,6 +43,26 @@ pub(super) fn update(
         context
             .nodes
             .retain(|node| !node.parse().is_ok_and(is_removed));
+        Ok(())
+    })
+}
+
+/// Adds `voters` to the initial members of the context `name`, with the peer port of the first one.
+/// A bootstrap after the loss of all disks uses this list. An empty list stays empty, because it
+/// would lack the other voters.
+pub(super) fn add_voters(name: Option<&str>, voters: &[String]) -> Result<(), Failure> {
+    let Some(name) = name else { return Ok(()) };
+    Contexts::update(|all| {
+        let nodes = &mut all.get_mut(name)?.nodes;
+        let parsed = nodes.iter().filter_map(|node| node.parse().ok());
+        let known: Vec<PeerAddress> = parsed.collect();
+        let Some(port) = known.first().map(|node| node.port) else {
+            return Ok(());
+        };
+        let hosts = voters.iter().filter_map(|name| name.parse().ok());
+        let new = hosts.filter(|host: &NodeName| known.iter().all(|node| node.host != *host));
+        let new: BTreeSet<_> = new.collect();
+        nodes.extend((new.into_iter()).map(|host| PeerAddress { host, port }.to_string()));
         Ok(())
     })
 }

@@ -99,9 +99,11 @@ impl Operator<'_> {
                 anyway,
             } => self.remove(node, anyway.force, change.timeout).await?,
             Command::Promote { node, change } => {
-                let (_, id) = select::members(&self.status().await?, node)?;
+                let cluster = self.status().await?;
+                let (_, id) = select::members(&cluster, node)?;
                 let role = (WantedRole::Voter, None);
                 self.change(id, role, false, change.timeout).await?;
+                context::add_voters(self.context, &select::name_of(&cluster, id))?;
                 format!("{} is a voter", self.label(id))
             }
             Command::Demote {
@@ -124,6 +126,11 @@ impl Operator<'_> {
                 }
                 let role = (WantedRole::Voter, Some(old));
                 self.change(new, role, false, change.timeout).await?;
+                let [left, came] = [old, new].map(|id| select::name_of(&cluster, id));
+                if left != came {
+                    context::add_voters(self.context, &came)?;
+                    context::update(self.context, &[], &left)?;
+                }
                 format!("{} replaced {}", self.label(new), self.label(old))
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
@@ -172,6 +179,9 @@ impl Operator<'_> {
         };
         names::change(&self.client, names, role, false).await?;
         context::update(self.context, names, &[])?;
+        if !is_learner {
+            context::add_voters(self.context, names)?;
+        }
         let Some(timeout) = timeout else {
             return Ok(format!("admitted {}", names.join(", ")));
         };
@@ -185,6 +195,7 @@ impl Operator<'_> {
         names::change(&self.client, &added, WantedRole::Voter, false).await?;
         // A node would check each removal alone, and count the other leaving voters as down.
         names::change(&self.client, &removed, WantedRole::Leaving, true).await?;
+        context::add_voters(self.context, &added)?;
         context::update(self.context, &added, &removed)?;
         wait(&self.observer, timeout, Goal::Removed(&removed)).await?;
         let changes = [("admitted", added), ("removed", removed)].into_iter();

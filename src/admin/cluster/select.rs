@@ -67,6 +67,12 @@ pub(super) fn members(cluster: &ClusterInfo, text: &str) -> Result<(u64, u64), F
     })
 }
 
+/// Returns the name of the member `id`, as a list that is empty if it has none.
+pub(super) fn name_of(cluster: &ClusterInfo, id: u64) -> Vec<String> {
+    let named = (cluster.members.iter()).filter(|m| m.id == id && !m.name.is_empty());
+    named.map(|member| member.name.clone()).collect()
+}
+
 /// Returns the names of all members, and the pending names.
 pub(super) fn names(cluster: &ClusterInfo) -> BTreeSet<&str> {
     let members = cluster.members.iter().map(|member| member.name.as_str());

@@ -38,6 +38,7 @@ fn nodes_are_added_changed_and_removed_by_name() {
     // Admitted, but not started.
     ok(format!("add {e} --no-wait"));
     assert!(contexts().contains(&format!("https://{e}:7600")));
+    assert!(contexts().contains(&format!("\"{e}:7610\"")));
     operate(&cluster, "cluster wait --timeout 0s").failed(UNAVAILABLE, "has not joined");
     assert_eq!(row(&ok(String::new()), &e).unwrap(), "admitted not");
     ok(format!("remove {e}"));
@@ -52,6 +53,9 @@ fn nodes_are_added_changed_and_removed_by_name() {
     let table = ok(String::new());
     assert_eq!(row(&table, &c), None);
     assert_eq!(row(&table, &d).unwrap(), "voter up");
+    // The members of a bootstrap after the loss of all disks.
+    let nodes = format!(r#"nodes = ["{a}", "{b}", "{d}:7610"]"#);
+    assert!(contexts().contains(&nodes) && !contexts().contains(&c));
 
     ok(format!("demote {a}"));
     operate(&cluster, "cluster ok-to-stop").failed(UNAVAILABLE, "1 of 2 voters");
