@@ -20,7 +20,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::NoMajority { answered, .. } if !answered.is_empty() => (UNAVAILABLE, NO_MAJORITY),
         Error::Authority(_) => (
             USAGE,
-            "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the ca.crt from `evermind tls init`",
+            "set --ca-file or EVERMIND_CA_FILE to a PEM file, such as the output of `evermind context ca`",
         ),
         error if error.connect_error() == Some(ConnectError::UnknownIssuer) => (
             UNAVAILABLE,

@@ -198,7 +198,7 @@ pub(super) fn certificate(file: &Path, authorities: Option<&Path>) -> Finding {
         Err(error) => Finding::error(
             "certificate",
             format!("cannot use {}: {error}", file.display()),
-            "create a new certificate with `evermind tls sign`",
+            "get a new certificate from your CA; `evermind tls check` verifies it",
         ),
     }
 }
@@ -213,8 +213,7 @@ pub(super) fn authority(certificate: &Certificate) -> Finding {
 
 fn of_expiry(certificate: &Certificate, now: SystemTime) -> Finding {
     const CHECK: &str = "certificate";
-    const HINT: &str = "run `evermind tls sign --dir DIR --node ID=HOST` and replace the old files; the node \
-        reloads them without a restart";
+    const HINT: &str = "replace the files; the node reloads them without a restart";
     let (expiry, subject) = (certificate.expiry(), &certificate.subject);
     match certificate.expires.duration_since(now) {
         Err(_) => Finding::error(CHECK, format!("{subject:?} expired on {expiry}"), HINT),
