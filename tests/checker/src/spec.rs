@@ -15,7 +15,6 @@ mod licences;
 mod limits;
 mod members;
 mod multi_key;
-mod node_names;
 mod sessions;
 mod views;
 mod wait_queue;

@@ -1,5 +1,7 @@
 //! The members of the cluster.
 
+mod names;
+
 use std::collections::BTreeSet;
 
 use evermind_lock::command::{AddMember, ChangeMember, MemberReport, NodeId};
@@ -30,7 +32,7 @@ impl Model {
         }
     }
 
-    pub(super) fn free_id(&self) -> NodeId {
+    fn free_id(&self) -> NodeId {
         let above = self.members.keys().next_back().map_or(1, |last| last + 1);
         above.max(self.next_node)
     }

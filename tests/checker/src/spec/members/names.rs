@@ -5,8 +5,8 @@ use evermind_lock::member::{Member, Role};
 use evermind_lock::names::NodeName;
 use evermind_lock::outcome::{Limit, MemberRefusal, Outcome, Refusal};
 
-use super::limits::MEMBERS_MAX;
-use super::{Model, no};
+use crate::spec::limits::MEMBERS_MAX;
+use crate::spec::{Model, no};
 
 const DAY_MS: u64 = 86_400_000;
 const TOKEN_MAX: u64 = (1 << 53) - 1;
@@ -17,7 +17,7 @@ fn refuse(why: MemberRefusal) -> Outcome {
 
 impl Model {
     /// Only the first bootstrap of either kind counts.
-    pub(super) fn initialize(&mut self, initial: Initialize) -> Outcome {
+    pub(in crate::spec) fn initialize(&mut self, initial: Initialize) -> Outcome {
         if self.global_prefix.is_some() {
             return Outcome::Done;
         }
@@ -60,12 +60,12 @@ impl Model {
     }
 
     /// A name is pending only while no member that stays has it.
-    pub(super) fn drop_taken_names(&mut self) {
+    pub(in crate::spec) fn drop_taken_names(&mut self) {
         let taken: Vec<_> = self.named().map(|(_, name)| name.clone()).collect();
         self.roster.pending.retain(|name, _| !taken.contains(name));
     }
 
-    pub(super) fn admit_name(&mut self, name: NodeName, role: Role) -> Outcome {
+    pub(in crate::spec) fn admit_name(&mut self, name: NodeName, role: Role) -> Outcome {
         if self.global_prefix.is_none() {
             return refuse(MemberRefusal::Unknown(0));
         }
@@ -99,7 +99,7 @@ impl Model {
     }
 
     /// A disk that is a member already keeps its id. A replacement gets its predecessor's role.
-    pub(super) fn join_member(&mut self, join: JoinMember) -> Outcome {
+    pub(in crate::spec) fn join_member(&mut self, join: JoinMember) -> Outcome {
         let JoinMember { name, disk, info } = join;
         if let Some(known) = self.members.values().find(|m| m.disk == Some(disk)) {
             if self
@@ -145,7 +145,7 @@ impl Model {
     }
 
     /// A member is named once.
-    pub(super) fn name_member(&mut self, node: NodeId, name: NodeName) -> Outcome {
+    pub(in crate::spec) fn name_member(&mut self, node: NodeId, name: NodeName) -> Outcome {
         let Some(member) = self.members.get(&node) else {
             return refuse(MemberRefusal::Unknown(node));
         };
