@@ -23,10 +23,11 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run.
-        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, packages]
+        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, packages, kubernetes]
         exclude:
           - part: ${{ github.event_name == 'schedule' && 'none' || 'nightly' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}
+          - part: ${{ github.event_name == 'schedule' && 'none' || 'kubernetes' }}
     container:
       image: rust:1.95-bookworm
       # Faults need network namespaces, TUN and loop devices.

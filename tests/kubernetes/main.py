@@ -55,6 +55,8 @@ def main():
         step(release)
         print(f"{time.monotonic() - start:4.0f} s  passed  {step.__name__}", flush=True)
     print(f"{release.clients.cycles} cycles, {release.clients.retries} retries, no failed operation", flush=True)
+    # The threads that stand in for Kubernetes fail once their files are gone.
+    threading.excepthook = lambda _: None
     shutil.rmtree(directory, ignore_errors=True)
     os._exit(0)
 
