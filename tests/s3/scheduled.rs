@@ -11,7 +11,7 @@ use evermind_harness::{TestCluster, until};
 use crate::server::S3;
 use crate::{WITHIN, at, backup_of, listed, scheduled_url, store, succeeds};
 
-/// Starts a cluster. The nodes have these variables in addition to those of the server.
+/// Starts a cluster. The nodes have these variables in addition to the S3 server's variables.
 fn start(s3: &S3, variables: &[(&str, &str)]) -> TestCluster {
     let flags = [
         "--backup-dir",
