@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use evermind_harness::TestCluster;
 use evermind_harness::cluster::NODES;
-use evermind_harness::held_lock::HeldLock;
+use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::process::evermind;
 
 use crate::operator::{await_healthy, id_of, leader};

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::process::Command;
 
+use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::cluster::{NODES, Secrets, Serve, serve_arguments};
-use evermind_harness::held_lock::HeldLock;
 use evermind_harness::process::{NodeProcess, evermind, stripped};
 use evermind_harness::{TestCluster, until};
 

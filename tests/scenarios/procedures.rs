@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::cluster::{NODES, SPARES};
-use evermind_harness::held_lock::HeldLock;
 use evermind_harness::process::{evermind, stripped};
 use evermind_harness::{TestCluster, until};
 

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::harness::cluster::NODES;
-use crate::harness::held_lock::HeldLock;
+use crate::harness::cluster::held_lock::HeldLock;
 use crate::harness::http::Request;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};

@@ -1,5 +1,6 @@
 //! A cluster of three `evermind serve` processes, which are killed when the test ends.
 
+pub mod held_lock;
 mod members;
 mod named;
 

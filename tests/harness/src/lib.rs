@@ -13,7 +13,6 @@ pub mod cluster;
 pub mod command;
 #[cfg(target_os = "linux")]
 pub mod gone;
-pub mod held_lock;
 pub mod history;
 pub mod http;
 pub mod licence;

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::cluster::TestCluster;
-use super::http::Answer;
+use super::TestCluster;
+use crate::http::Answer;
 
 /// Longer than any test.
 const LEASE_MS: u64 = 3_600_000;
