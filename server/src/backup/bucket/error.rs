@@ -87,6 +87,11 @@ pub(super) fn check_variables(
             return Err(Failure::usage(format!("{name} is not a URL"))
                 .hint("example: https://s3.example.com:9000; unset it for Amazon S3"));
         }
+        // Errors quote the URL of their request, and the node logs them.
+        if name.starts_with("AWS_ENDPOINT") && value.contains('@') {
+            return Err(Failure::usage(format!("{name} contains credentials"))
+                .hint("move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
+        }
     }
     Ok(())
 }
@@ -115,6 +120,7 @@ mod tests {
         assert!(check("AWS_ACCESS_KEY_ID", "id\n").is_err());
         assert!(check("AWS_ENDPOINT_URL", "minio:9000").is_err());
         assert!(check("AWS_ENDPOINT_URL", "").is_err());
+        assert!(check("AWS_ENDPOINT_URL", "https://id:secret@minio").is_err());
         assert!(check("AWS_ENDPOINT_URL", "https://minio:9000").is_ok());
         assert!(check("AWS_REGION", "eu west").is_err());
         assert!(check("PS1", "\n").is_ok());
