@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_client::Endpoint;
+use evermind_client::{ClusterInfo, Endpoint, MemberInfo, WantedRole};
 use evermind_lock::names::NodeName;
 use evermind_process::exit::Failure;
 use evermind_server::PeerAddress;
@@ -47,6 +47,19 @@ pub(super) fn update(
     })
 }
 
+/// Returns the `removed` names that no remaining member of `cluster` advertises as a host.
+pub(super) fn vacated(cluster: &ClusterInfo, removed: &[String]) -> Vec<String> {
+    let stays = |m: &&MemberInfo| m.wanted != WantedRole::Leaving && !removed.contains(&m.name);
+    let is_advertised = |name: &str| {
+        cluster.members.iter().filter(stays).any(|member| {
+            (member.http.parse()).is_ok_and(|url: Endpoint| url.host().eq_ignore_ascii_case(name))
+                || (member.peer.parse()).is_ok_and(|peer: PeerAddress| peer.host.as_str() == name)
+        })
+    };
+    let vacated = removed.iter().filter(|name| !is_advertised(name));
+    vacated.cloned().collect()
+}
+
 /// Adds `voters` to the initial members of the context `name`, with the peer port of the first one.
 /// A bootstrap after the loss of all disks uses this list. An empty list stays empty, because it
 /// would lack the other voters.
@@ -75,5 +88,27 @@ fn with_host(url: &Endpoint, host: &str) -> String {
         format!("{scheme}://[{host}]:{port}")
     } else {
         format!("{scheme}://{host}:{port}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_of_a_remaining_member_is_not_vacated() {
+        let member = MemberInfo {
+            name: "c.old".to_owned(),
+            http: "https://c.new:7600".to_owned(),
+            peer: "c.inner:7610".to_owned(),
+            ..MemberInfo::default()
+        };
+        let cluster = ClusterInfo {
+            members: vec![member],
+            ..ClusterInfo::default()
+        };
+        let of = |names: [&str; 3]| vacated(&cluster, &names.map(str::to_owned));
+        assert_eq!(of(["c.new", "c.inner", "d"]), ["d"]);
+        assert_eq!(of(["c.new", "c.inner", "c.old"]).len(), 3);
     }
 }

@@ -129,7 +129,7 @@ impl Operator<'_> {
                 let [left, came] = [old, new].map(|id| select::name_of(&cluster, id));
                 if left != came {
                     context::add_voters(self.context, &came)?;
-                    context::update(self.context, &[], &left)?;
+                    context::update(self.context, &[], &context::vacated(&cluster, &left))?;
                 }
                 format!("{} replaced {}", self.label(new), self.label(old))
             }
@@ -177,6 +177,9 @@ impl Operator<'_> {
         } else {
             WantedRole::Voter
         };
+        if let Some(cluster) = views::best(&self.views) {
+            names::refuse_occupied(cluster, names)?;
+        }
         names::change(&self.client, names, role, false).await?;
         context::update(self.context, names, &[])?;
         if !is_learner {
@@ -196,7 +199,8 @@ impl Operator<'_> {
         // A node would check each removal alone, and count the other leaving voters as down.
         names::change(&self.client, &removed, WantedRole::Leaving, true).await?;
         context::add_voters(self.context, &added)?;
-        context::update(self.context, &added, &removed)?;
+        let vacated = context::vacated(&self.status().await?, &removed);
+        context::update(self.context, &added, &vacated)?;
         wait(&self.observer, timeout, Goal::Removed(&removed)).await?;
         let changes = [("admitted", added), ("removed", removed)].into_iter();
         let changes = changes.filter(|(_, names)| !names.is_empty());
@@ -206,7 +210,8 @@ impl Operator<'_> {
     }
 
     async fn remove(&self, node: &str, force: bool, timeout: Duration) -> Result<String, Stop> {
-        let name = match Selected::find(&self.status().await?, node)? {
+        let cluster = self.status().await?;
+        let name = match Selected::find(&cluster, node)? {
             Selected::Name(name) => [name],
             Selected::Id(id) => {
                 let role = (WantedRole::Leaving, None);
@@ -215,9 +220,13 @@ impl Operator<'_> {
             }
         };
         names::change(&self.client, &name, WantedRole::Leaving, force).await?;
-        context::update(self.context, &[], &name)?;
+        context::update(self.context, &[], &context::vacated(&cluster, &name))?;
         wait(&self.observer, timeout, Goal::Removed(&name)).await?;
-        Ok(format!("{} has left the cluster", name[0]))
+        let [name] = name;
+        if cluster.members.iter().all(|member| member.name != name) {
+            return Ok(format!("{name} is no longer admitted"));
+        }
+        Ok(format!("{name} has left the cluster"))
     }
 
     async fn transfer(&self, node: Option<&str>) -> Result<String, Stop> {

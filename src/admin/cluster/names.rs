@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{Client, Error, MemberInfo, NameRequest, WantedRole};
+use evermind_client::{Client, ClusterInfo, Error, MemberInfo, NameRequest, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_raft::api::SILENCE_MAX;
+use evermind_server::PeerAddress;
 
 use super::majority::{Liveness, Nodes};
 use super::poll::poll;
@@ -26,6 +27,26 @@ pub(super) async fn change(
     };
     for name in names {
         client.change_name(name, &request).await?;
+    }
+    Ok(())
+}
+
+/// Fails if one of the new `names` is the host of a member with another name. An empty node at that
+/// member's address can join only under the member's name.
+pub(super) fn refuse_occupied(cluster: &ClusterInfo, names: &[String]) -> Result<(), Failure> {
+    let stays = |m: &&MemberInfo| m.wanted != WantedRole::Leaving && !m.name.is_empty();
+    let members = || cluster.members.iter().filter(stays);
+    for member in members() {
+        if let Ok(PeerAddress { host, .. }) = member.peer.parse()
+            && names.iter().any(|name| name == host.as_str())
+            && members().all(|other| other.name != host.as_str())
+        {
+            let old = &member.name;
+            return Err(Failure::usage(format!("{host} is the host of the member {old}")).hint(format!(
+                "if that node has lost its disk, start it with `--name {old}`; to rename it, first run \
+                 `evermind cluster remove {old}`; a second node on that host needs a --name of its own"
+            )));
+        }
     }
     Ok(())
 }

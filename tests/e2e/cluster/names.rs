@@ -41,7 +41,7 @@ fn nodes_are_added_changed_and_removed_by_name() {
     assert!(contexts().contains(&format!("\"{e}:7610\"")));
     operate(&cluster, "cluster wait --timeout 0s").failed(UNAVAILABLE, "has not joined");
     assert_eq!(row(&ok(String::new()), &e).unwrap(), "admitted not");
-    ok(format!("remove {e}"));
+    assert!(ok(format!("remove {e}")).contains("no longer admitted"));
     assert!(!contexts().contains(&format!("https://{e}:7600")));
     operate(&cluster, &format!("cluster remove {e}")).failed(NO_SUCH, "no node");
 

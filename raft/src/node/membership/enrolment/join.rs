@@ -81,7 +81,7 @@ async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
         });
         waiting.set_usual_reason(format!(
             "the data directory of {name} is empty, and no seed belongs to a cluster{silent}; hint: to create a \
-             cluster, run `evermind cluster bootstrap`"
+             cluster, run `evermind cluster bootstrap`, with --from or --new-cluster after the loss of all disks"
         ));
         return None;
     };
@@ -101,12 +101,24 @@ async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
         ));
         return None;
     }
+    let address = &node.endpoint.identity.info.peer;
+    let occupant = seeds.iter().find_map(|seed| {
+        let here = seed.survey.members.iter().filter(|m| m.peer == *address);
+        let mut names = here.filter_map(|member| member.name.clone());
+        names.find(|name| seed.survey.admitted.contains(name))
+    });
     if !evermind_lock::mutant!(JoinWithoutAdmission) {
         seeds.retain(|seed| seed.survey.admitted.contains(name));
     }
     if seeds.is_empty() {
+        let hint = match occupant {
+            Some(old) => format!(
+                "{address} is the address of the member {old}: to replace it, start this node with `--name {old}`"
+            ),
+            None => format!("to add this node, run `evermind cluster add {name}`"),
+        };
         waiting.set_reason(format!(
-            "the cluster has not admitted the name {name}; hint: to add this node, run `evermind cluster add {name}`"
+            "the cluster has not admitted the name {name}; hint: {hint}"
         ));
     }
     let name = name.clone();

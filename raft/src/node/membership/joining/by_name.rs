@@ -83,10 +83,18 @@ fn objection(
         if member.role == Role::Leaving || is_namesake == (*peer == from.info.peer) {
             return None;
         }
+        let remedy = |recorded| {
+            if is_namesake {
+                "give this node its own name and address".to_owned()
+            } else {
+                format!("start this node with `--name {recorded}`")
+            }
+        };
         recorded.map(|recorded| {
+            let remedy = remedy(recorded.to_string());
             format!(
                 "node {node} has the name {recorded} and the address {peer}, and only a node with both can replace \
-                 it; hint: give this node its own name and address, or first run `evermind cluster remove {recorded}`"
+                 it; hint: {remedy}, or first run `evermind cluster remove {recorded}`"
             )
         })
     })
