@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::bootstrap::succeeds;
+use super::bootstrap::{operate, succeeds};
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::process::{NodeProcess, evermind};
@@ -64,6 +64,28 @@ fn a_wiped_node_joins_again_as_soon_as_the_old_voters_have_a_majority() {
         cluster.status(3)?["id"].as_u64().filter(|id| *id == 4)
     });
     assert_eq!(cluster.client(3).waiting("k"), Some(0));
+}
+
+#[test]
+fn a_wiped_node_at_the_address_of_another_name_is_told_that_name() {
+    let cluster = TestCluster::start_named();
+    let (old, new) = (cluster.name(3), cluster.name(4));
+    let address = cluster.peer_address(4).to_string();
+    cluster.kill(3);
+    cluster.node(3).start_as(with(&[
+        ("EVERMIND_ADVERTISE_PEER", &address),
+        ("EVERMIND_PEER_LISTEN", &address),
+    ]));
+    until("the new address is recorded", SOON, || {
+        let status = cluster.status(cluster.leader())?;
+        let mut members = status["members"].as_array()?.iter();
+        members.any(|m| m["peer"] == *address).then_some(())
+    });
+    cluster.kill(3);
+    let hint = format!("`--name {old}`");
+    cluster.node(4).start();
+    assert!(cluster.log_says(4, &hint, SOON));
+    operate(&cluster, &format!("cluster add {new} --no-wait")).failed(2, &hint);
 }
 
 #[test]
@@ -208,4 +230,20 @@ fn a_node_with_the_old_flags_needs_the_right_address_and_later_no_token() {
     });
     one.kill();
     two.kill();
+}
+
+#[test]
+fn a_node_accepts_its_peers_while_a_silent_seed_delays_its_start() {
+    let cluster = TestCluster::start_named();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let seeds = format!("{},{}", cluster.name(3), silent.local_addr().unwrap());
+    // A clean stop writes a checkpoint, so the node knows its members at the next start.
+    assert!(cluster.terminate(3, SOON).is_some());
+    let before = cluster.node(3).log_text().len();
+    cluster
+        .node(3)
+        .start_as(with(&[("EVERMIND_SEEDS", &seeds)]));
+    cluster.await_ready();
+    let log = cluster.node(3).log_text();
+    assert!(!log[before..].contains("not a member"), "{log}");
 }

@@ -57,7 +57,8 @@ impl Admission for PeerAdmission {
         Box::pin(async {
             self.check(peer)?;
             let is_known = |table: &LockTable| table.member(peer.node).is_some();
-            if !self.state.table.read(is_known) {
+            // During the first survey, the addresses of known members are not loaded yet.
+            if !self.state.table.read(is_known) || self.state.peers.address(peer.node).is_none() {
                 // This node was down while the peer joined, or has just joined and has no log yet.
                 // Any peer with the cluster secret may send the log. `check` has already rejected
                 // removed nodes.
@@ -141,8 +142,8 @@ impl Admission for PeerAdmission {
                 if self.state.log_throttle.allow(node, "not enrolled") {
                     tracing::warn!(
                         node,
-                        "the node at this address has an empty data directory; hint: this is normal while a new cluster starts; if it has lost its disk, it \
-                         joins by itself if it has seeds, and otherwise needs --join and --join-token-file"
+                        "the node at this address has an empty data directory; hint: this is normal while a new or restored cluster starts; if it has lost its disk, it \
+                         joins again by itself, or its log says what it needs"
                     );
                 }
             }
