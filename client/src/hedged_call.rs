@@ -343,7 +343,14 @@ impl<'a> HedgedCall<'a> {
     /// Keeps the most informative recent failure: "no leader" from one node is more useful than
     /// "connection refused" from another.
     fn remember(&mut self, now: Moment, endpoint: usize, failure: FailedAttempt) {
-        let node_failure = (now, failure.error.cause(), failure.error.connect_error());
+        // A hold-off applies on every node, so earlier failures no longer explain anything.
+        if failure.error.code() == Some(&Code::Restoring) {
+            self.node_failures.clear();
+        }
+        // One hint is enough, and the reported failure keeps its own.
+        let mut why = failure.error.cause();
+        why.truncate(why.find("; hint: ").unwrap_or(why.len()));
+        let node_failure = (now, why, failure.error.connect_error());
         self.node_failures.insert(endpoint, node_failure);
         let keeps_older = self.failure.as_ref().is_some_and(|(since, _, older)| {
             older.weight > failure.weight && now.since(*since) < RECENT

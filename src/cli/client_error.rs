@@ -5,6 +5,8 @@ use evermind_process::exit::{
     Failure, NO_SUCH, NOT_ACQUIRED, NOT_HELD, OTHER, REFUSED, UNAVAILABLE, USAGE,
 };
 
+use super::duration::{as_ms, show};
+
 /// Converts a client error to a message, a hint and an exit code.
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 pub(crate) fn to_failure(error: Error) -> Failure {
@@ -81,7 +83,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         && problem.code == Code::Restoring
         && let Some(after) = problem.retry_after
     {
-        let after = humantime::format_duration(after);
+        let after = show(as_ms(after));
         message = format!("{message}; the cluster starts granting locks in {after}");
     }
     if let Some(id) = id {
@@ -197,7 +199,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::NoCluster => (
             UNAVAILABLE,
-            "`evermind cluster bootstrap` creates a new cluster; if the cluster exists, start its other nodes",
+            "if a node still has its data, start it or mount its disk; `evermind doctor` checks every node",
         ),
         Code::NotReady | Code::Stopping => (
             UNAVAILABLE,

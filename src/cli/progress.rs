@@ -51,7 +51,8 @@ pub(crate) async fn explain<T>(
                 had_error = true;
                 continue;
             }
-            Some(why) => Some(format!("retrying: {why}")),
+            // A node's hint is printed once, with the final error.
+            Some(why) => (why.split("; hint: ").next()).map(|why| format!("retrying: {why}")),
             None => idle(),
         };
         if let Some(message) = message.filter(|message| !printed.contains(message)) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use evermind_client::{AcquireRequest, Client, Code, Error, LockInfo, LockOf, Moment, Wait};
 use evermind_process::say;
+use futures_util::future::select_ok;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -74,7 +75,8 @@ async fn track(client: &Client, request: &AcquireRequest, reason: &Mutex<String>
     }
 }
 
-/// Describes the first of the request's locks that is held. Returns `None` if a read fails.
+/// Describes the first of the request's locks that is held, or else a hold-off. Returns `None` if
+/// a lock cannot be read.
 async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String> {
     let keys = request.all_keys();
     for key in keys {
@@ -91,6 +93,14 @@ async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String
         let position =
             position.map_or_else(String::new, |at| format!("; position {at} in the queue"));
         return Some(format!("{subject} is {}{position}", held_by(&lock)));
+    }
+    let statuses = client.endpoints().iter();
+    let status = select_ok(statuses.map(|url| Box::pin(client.cluster(url)))).await;
+    if let Ok((status, _)) = status
+        && status.value.hold_off_ms > 0
+    {
+        let hold_off = "the cluster is in its hold-off, and grants no new locks; an operator can end it with `evermind cluster end-hold-off`";
+        return Some(hold_off.to_owned());
     }
     Some("no client holds it; `evermind lock waiters` shows who is ahead".to_owned())
 }

@@ -115,7 +115,7 @@ impl From<Refusal> for Problem {
             Refusal::Member(refusal) => member(refusal),
             Refusal::Restoring { left_ms } => Problem::new(
                 Code::Restoring,
-                "the cluster was restored from a backup or replaces a lost cluster, and clients may still use locks that it does not know",
+                "the cluster is in its hold-off, because clients of the cluster that it replaces may still use locks that it does not know",
             )
             .retry_after(Duration::from_millis(left_ms)),
             Refusal::ForceReleased(reason) => Problem::new(

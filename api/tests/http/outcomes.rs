@@ -194,7 +194,7 @@ fn rows() -> Vec<Row> {
         (refuse(Refusal::LimitReached(Limit::Clients)), 429, "limit_reached", false, Some("1"), "at most 1048576 Evermind-Clients"),
         (refuse(Refusal::LimitReached(Limit::ClientOperations)), 429, "limit_reached", false, Some("1"), "at most 1024 unsettled operations"),
         (refuse(Refusal::GrantEnded { attempts: 0 }), 409, "grant_ended", true, None, "has since expired or been released"),
-        (refuse(Refusal::Restoring { left_ms: 1_500_000 }), 503, "restoring", true, Some("1500"), "restored from a backup"),
+        (refuse(Refusal::Restoring { left_ms: 1_500_000 }), 503, "restoring", true, Some("1500"), "in its hold-off"),
         (Answer::Error(no_leader), 503, "no_leader", true, Some("2"), ""),
         (Answer::Error(NodeError::Stopping), 503, "stopping", true, Some("1"), ""),
         (Answer::Error(NodeError::TooManyOperations), 429, "rate_limited", false, Some("1"), ""),
