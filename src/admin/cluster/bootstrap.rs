@@ -5,6 +5,7 @@
 //! 1. Find the running cluster, or create it if all nodes are empty.
 //! 2. Record its id.
 //! 3. Add the first API key. So no client holds a lock in a new cluster that is not recorded.
+//! 4. After a restore, which starts with one voter, wait until the other members vote.
 
 mod creation;
 mod first_key;
@@ -13,7 +14,7 @@ mod record;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use evermind_client::{Client, ClusterIdentity, ClusterInfo, Endpoint, MemberInfo};
 use evermind_lock::limits::LEASE_MS_MAX;
@@ -26,6 +27,9 @@ use serde_json::json;
 use self::creation::{Creation, Origin, Plan};
 use self::first_key::FirstKey;
 use self::record::Record;
+use super::select;
+use super::views::QUERY_TIMEOUT;
+use super::wait::{Goal, wait};
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::duration::{as_ms, show};
 use crate::cli::output;
@@ -51,7 +55,8 @@ pub(super) struct Args {
     #[arg(long, value_name = "LOST_ID", require_equals = true)]
     #[allow(clippy::option_option, reason = "a flag with an optional value")]
     new_cluster: Option<Option<ClusterIdentity>>,
-    /// Restore a backup of up to 1 GiB: a file, an s3:// URL, or - for stdin
+    /// Restore a backup of up to 1 GiB: a file, an s3:// URL, or - for stdin. Waits until all
+    /// initial members vote
     #[arg(long, value_name = "BACKUP")]
     from: Option<PathBuf>,
     /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
@@ -86,16 +91,35 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         is_successor: args.is_successor(),
         permission: args.permission(recorded),
     };
-    let (cluster, origin) = Creation::new(&client, plan).run(&runtime, args.timeout)?;
+    let began = Instant::now();
+    let (mut cluster, origin) = Creation::new(&client, plan).run(&runtime, args.timeout)?;
     let identity = identity(&client, &cluster)?;
     runtime.block_on(record.advance(recorded, identity))?;
     runtime.block_on(first_key.add(&client, args.from.is_some()))?;
+    args.warn(&cluster, origin);
+    if args.from.is_some() && origin != Origin::Existing {
+        let names = select::names(&cluster).into_iter().map(str::to_owned);
+        let names: Vec<_> = names.collect();
+        let observer = client.with_response_timeout(QUERY_TIMEOUT);
+        let left = args.timeout.saturating_sub(began.elapsed());
+        let left = Duration::from_secs(left.as_secs());
+        cluster = runtime.block_on(wait(&observer, left, Goal::Added(&names)))?;
+    }
     args.report(&cluster, identity, origin)
 }
 
 impl Args {
     /// Returns the initial members: the arguments, or else the `saved` nodes of the context.
     fn members(&self, saved: &[String]) -> Result<Vec<PeerAddress>, Failure> {
+        if let (Some(None), Some(PeerAddress { host, .. })) =
+            (self.new_cluster, self.members.first())
+            && host.as_str().parse::<ClusterIdentity>().is_ok()
+        {
+            return Err(
+                Failure::usage(format!("{host} looks like a cluster id, not a host"))
+                    .hint(format!("the id needs an equals sign: --new-cluster={host}")),
+            );
+        }
         if !self.members.is_empty() {
             return Ok(self.members.clone());
         }
@@ -149,12 +173,7 @@ impl Args {
         }
     }
 
-    fn report(
-        &self,
-        cluster: &ClusterInfo,
-        identity: ClusterIdentity,
-        origin: Origin,
-    ) -> Result<ExitCode, Failure> {
+    fn warn(&self, cluster: &ClusterInfo, origin: Origin) {
         match (origin, &self.from) {
             (Origin::Existing, Some(_)) => {
                 say!("warning: the backup was not restored now, because a cluster is running");
@@ -171,6 +190,14 @@ impl Args {
                 "hint: once no client holds a lock of the lost cluster, run `evermind cluster end-hold-off`"
             );
         }
+    }
+
+    fn report(
+        &self,
+        cluster: &ClusterInfo,
+        identity: ClusterIdentity,
+        origin: Origin,
+    ) -> Result<ExitCode, Failure> {
         let id = &cluster.cluster_id;
         let members = cluster.members.iter().map(MemberInfo::label);
         let pending = cluster.pending_names.iter();

@@ -165,7 +165,10 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
     lose_all_disks(&cluster);
     operate(&cluster, "cluster bootstrap").failed(USAGE, &format!("--new-cluster={first}"));
     operate(&cluster, "cluster bootstrap --new-cluster=0badcafe").failed(USAGE, &first);
+    operate(&cluster, "cluster bootstrap --new-cluster c0ffee00")
+        .failed(USAGE, "--new-cluster=c0ffee00");
     let replace = format!("cluster bootstrap --new-cluster={first}");
+    let outdated = contexts(&cluster);
     let created = succeeds(&cluster, &format!("{replace} --json"));
     assert!(created.json()["holdOff"].as_u64().unwrap() > 23 * 3_600_000);
     assert!(created.stderr.contains("end-hold-off"), "{created:?}");
@@ -174,6 +177,15 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
         .client(1)
         .post("/lock/acquire", &json!({ "key": "k" }));
     assert_eq!(held_off.code(), "restoring");
+    // A teammate's context still records the lost cluster.
+    let (file, current) = (cluster.dir().join("contexts.toml"), contexts(&cluster));
+    fs::write(&file, outdated).unwrap();
+    let waited = operate(&cluster, "lock acquire k --lease 1m --wait 3s");
+    waited.failed(UNAVAILABLE, "in its hold-off");
+    for misleading in ["no client holds it", "other nodes:"] {
+        assert!(!waited.stderr.contains(misleading), "{waited:?}");
+    }
+    fs::write(&file, current).unwrap();
     succeeds(&cluster, "cluster end-hold-off");
     let second_token = acquire(&cluster, "k");
     assert!(second_token > first_token);
@@ -186,6 +198,8 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
         .failed(USAGE, "the recorded cluster is");
     let restore = format!("cluster bootstrap --from {backup} --hold-off 0s");
     succeeds(&cluster, &restore);
+    let voters = |machine| cluster.members(machine).iter().filter(|m| m.1).count();
+    assert!(NODES.map(voters).contains(&3));
     let held = succeeds(&cluster, "lock show k --json").json();
     assert_eq!(held["fencingToken"], first_token);
     assert!(acquire(&cluster, "other") > second_token);
