@@ -16,6 +16,20 @@ pub(crate) struct StatusConnection {
 }
 
 impl StatusConnection {
+    /// Returns `true` if no flag, variable or context gives a credential, not even an invalid one.
+    pub(crate) fn lacks_credential(&self) -> bool {
+        let nodes = &self.with_key.nodes;
+        let (Ok(target), Ok(variables)) = (nodes.target(), nodes.variables()) else {
+            return false;
+        };
+        !self.admin.has_flag()
+            && !self.with_key.has_api_key_flag()
+            && target.saved.admin_token.is_none()
+            && target.saved.api_key.is_none()
+            && matches!(self.admin.given(variables), Ok(None))
+            && matches!(self.with_key.given_api_key(), Ok(None))
+    }
+
     /// Returns a client with a 3 s response timeout, and `true` if it has the admin token.
     ///
     /// A flag overrides a variable, and a variable the context. If both credentials have the same

@@ -9,7 +9,7 @@ use evermind_lock::level::LEVEL_MAX;
 use evermind_process::exit::Failure;
 use futures_util::future::join_all;
 
-use super::finding::Finding;
+use super::finding::{Finding, Severity};
 use super::majority;
 use crate::admin::cluster::mixture;
 use crate::admin::cluster::status::hold_off;
@@ -25,6 +25,14 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<Finding> {
     let (client, is_operator) = match connection.client_of_all() {
         Ok(client) => client,
+        Err(_) if is_node && connection.lacks_credential() => {
+            let message = "the cluster was not checked: no admin token or API key given";
+            let hint = "run `evermind doctor` where the context is, or set --url, --ca-file and --admin-token-file";
+            return vec![Finding {
+                severity: Severity::Note,
+                ..Finding::warning("cluster", message, hint)
+            }];
+        }
         Err(failure) => return vec![of_failure("connection", failure)],
     };
     let views = query_all(&client, is_operator).await;
@@ -133,7 +141,7 @@ fn restoring<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding
     Some(Finding::error(
         "restore",
         hold_off(known)?,
-        "wait for the hold-off to expire: until then, clients may still hold locks that were granted after the backup; if they have all stopped, run `evermind cluster end-hold-off`",
+        "wait for the hold-off to expire: until then, clients may still hold locks of the previous cluster; if they have all stopped, run `evermind cluster end-hold-off`",
     ))
 }
 

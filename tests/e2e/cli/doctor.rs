@@ -249,4 +249,15 @@ fn it_finds_what_is_wrong_with_a_machine() {
         "--data-dir",
     );
     names(&ended, 2, "the open file limit is 256", "ulimit -n");
+
+    let without_credential = |arguments: &[&str]| {
+        let mut command = evermind();
+        command
+            .args(["doctor", "--json", "--url", &node.url])
+            .args(arguments);
+        let findings = run(command, Duration::from_secs(30)).json();
+        findings.as_array().unwrap().last().unwrap()["severity"].clone()
+    };
+    assert_eq!(without_credential(&["--data-dir", dir]), "note");
+    assert_eq!(without_credential(&[]), "error");
 }
