@@ -1,6 +1,9 @@
 //! Starts the Raft node: finds its address and name, and waits until it belongs to a cluster.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::Arc;
 
 use evermind_api::Gauges;
@@ -8,6 +11,7 @@ use evermind_lock::names::NodeName;
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, Waiting, survey};
 use evermind_raft::peer::{Connect, Plain, Wrap};
+use evermind_storage::data_dir::DataDirError;
 
 use super::own_address::Search;
 use crate::config::ServeConfig;
@@ -97,7 +101,7 @@ impl Start<'_> {
             log_kept: self.log_kept,
         };
         let started = Node::start(node_config, self.connector, config.timing).await;
-        started.map_err(|error| not_started(&error))
+        started.map_err(|error| not_started(&error, &config.data_dir))
     }
 
     async fn search(
@@ -138,8 +142,27 @@ fn url_host(url: &str) -> Option<NodeName> {
     Some(authority.parse::<PeerAddress>().ok()?.host)
 }
 
-fn not_started(error: &StartError) -> Failure {
-    let hint = error.hint().unwrap_or_else(|| {
+/// Returns advice if `error` means that this process may not use `data_dir`.
+fn permission_hint(error: &StartError, data_dir: &Path) -> Option<String> {
+    let StartError::DataDir(DataDirError::Io { source, .. }) = error else {
+        return None;
+    };
+    (source.kind() == ErrorKind::PermissionDenied).then(|| {
+        let owner = match data_dir.metadata() {
+            Ok(metadata) => format!("its owner has the user id {}", metadata.uid()),
+            Err(_) => "this user cannot create it".to_owned(),
+        };
+        format!(
+            "{} and everything in it must belong to the user that runs the node ({owner}): change the owner or \
+             the user, or choose another --data-dir",
+            data_dir.display()
+        )
+    })
+}
+
+fn not_started(error: &StartError, data_dir: &Path) -> Failure {
+    let hint = permission_hint(error, data_dir).or_else(|| error.hint());
+    let hint = hint.unwrap_or_else(|| {
         "fix the error above and start the node again; other nodes are not affected".to_owned()
     });
     let failure = Failure::caused_by("the node cannot start", error).hint(hint);
@@ -147,4 +170,21 @@ fn not_started(error: &StartError) -> Failure {
         return failure.code(NODE_UNFIT);
     }
     failure
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_of_another_user_exits_with_1_and_names_the_owner() {
+        let error = StartError::DataDir(DataDirError::Io {
+            path: "/lock".into(),
+            source: ErrorKind::PermissionDenied.into(),
+        });
+        let failure = not_started(&error, Path::new("/"));
+        assert_eq!(failure.code, 1);
+        let hint = failure.hint.unwrap_or_default();
+        assert!(hint.contains("user id") && hint.contains("--data-dir"));
+    }
 }
