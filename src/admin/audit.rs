@@ -96,5 +96,6 @@ fn line(event: &AuditEvent) -> String {
     let time = time.as_deref().unwrap_or("-");
     let outcome = event.outcome.as_deref().unwrap_or("unknown");
     let details = if details.is_empty() { "-" } else { details };
-    format!("{time}  {by}@{address}  {action}  {details}  {outcome}")
+    let at = if address.is_empty() { "" } else { "@" };
+    format!("{time}  {by}{at}{address}  {action}  {details}  {outcome}")
 }

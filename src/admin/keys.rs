@@ -40,6 +40,8 @@ enum Command {
         common: TeamArgs,
     },
     /// List the licence's API keys (without their secrets)
+    ///
+    /// The API key that `evermind dev` prints belongs to no licence, and is not listed.
     List {
         #[command(flatten)]
         common: TeamArgs,

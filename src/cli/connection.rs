@@ -95,7 +95,7 @@ impl Nodes {
     }
 
     /// Returns the error for a missing credential. Its hint says why the context has none, or is
-    /// `hint` if there is no context.
+    /// `hint` if no context is saved.
     pub(super) fn missing(&self, what: &str, flag: &str, hint: &str) -> Failure {
         let target = self.target.get();
         let hint = match target.map(|target| (&target.context, &target.unused_context)) {
@@ -105,7 +105,15 @@ impl Nodes {
             Some((_, Some(name))) => format!(
                 "the credentials of the context `{name}` are sent only to its own URLs: set {flag}, or omit --url and {URL_VARIABLE}"
             ),
-            _ => hint.to_owned(),
+            _ => {
+                let saved = Contexts::load().unwrap_or_default().by_name;
+                match saved.into_keys().collect::<Vec<_>>().join(", ") {
+                    names if names.is_empty() => hint.to_owned(),
+                    names => format!(
+                        "no context is current: select one of {names} with `evermind context use NAME`, or set {flag}"
+                    ),
+                }
+            }
         };
         Failure::usage(format!("no {what} given")).hint(hint)
     }

@@ -31,7 +31,7 @@ pub(super) fn check(views: &[View]) -> Option<Finding> {
         return Some(Finding::warning(CHECK, UNKNOWN, hint));
     };
     let (voters, majority) = (quorum.voters, quorum.majority);
-    let finding = format!("{quorum}, {majority} are required");
+    let finding = format!("{quorum}, and a majority is {majority}");
     if quorum.missing.is_empty() && quorum.agree >= majority {
         return Some(Finding::ok(CHECK, finding));
     }
@@ -44,7 +44,7 @@ pub(super) fn check(views: &[View]) -> Option<Finding> {
     let up = voters - down.len();
     if up < majority {
         let finding = format!(
-            "{up} of {voters} voting nodes can be reached, {majority} are required: no locks can be granted"
+            "{up} of {voters} voting nodes can be reached, but a majority is {majority}: no locks can be granted"
         );
         let mut hint = steps.join("; ");
         hint.push_str(". If a majority of the disks is lost for good, run `evermind cluster recover` on the machine of ");

@@ -25,6 +25,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let client = args.connection.client()?;
     let ended = single_threaded()?.block_on(client.end_hold_off());
     ended.map_err(to_failure)?;
-    output::line("the hold-off has ended: the cluster grants locks")?;
+    output::line("no hold-off is in effect now: the cluster grants locks")?;
     Ok(ExitCode::SUCCESS)
 }

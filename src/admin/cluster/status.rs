@@ -1,7 +1,6 @@
 //! The cluster status, as reported by each node.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use evermind_client::{ClusterInfo, Error, NodeRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
@@ -13,6 +12,7 @@ use super::quorum::{LIST_ALL, Quorum, UNKNOWN};
 use super::views::{self, View, query_all};
 use super::{mixture, table};
 use crate::cli::client_error::to_failure;
+use crate::cli::duration::show;
 use crate::cli::output;
 use crate::cli::status_connection::StatusConnection;
 
@@ -66,7 +66,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     };
     if quorum.agree < majority {
         return Err(Failure::new(format!(
-            "no majority: {quorum}, but {majority} are required"
+            "no majority: {quorum}, but a majority is {majority}"
         ))
         .hint(format!(
             "no locks can be granted until more nodes are up and can reach each other{missing}"
@@ -99,7 +99,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
 pub(crate) fn hold_off<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<String> {
     let left_ms = known.map(|info| info.hold_off_ms).max();
     let left_ms = left_ms.filter(|left_ms| *left_ms > 0)?;
-    let left = humantime::format_duration(Duration::from_secs(left_ms.div_ceil(1_000)));
+    let left = show(left_ms);
     Some(format!(
         "the cluster was restored or replaced, and grants no new locks for another {left}"
     ))

@@ -77,7 +77,7 @@ pub(super) fn show(licence: &LicenceInfo, usage: &UsageInfo) -> String {
 pub(crate) fn key_table(licence: &LicenceInfo) -> String {
     let keys = licence.keys.as_deref().unwrap_or_default();
     if keys.is_empty() {
-        return "no API keys\n".to_owned();
+        return "this licence has no API keys\n".to_owned();
     }
     let row = |key: &ApiKeyInfo| {
         let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| NONE.to_owned());

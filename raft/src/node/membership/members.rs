@@ -38,6 +38,10 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 /// Interval between warnings about a membership change that makes no progress.
 const STALLED_AFTER: Duration = Duration::from_mins(10);
 
+/// Raft also rejects the writes of a leader whose lease has expired, or that is handing over.
+const CANNOT_WRITE: &str =
+    "a majority has not confirmed this leader recently, or the leadership is changing";
+
 type Change = ChangeMembers<NodeId, EmptyNode>;
 
 #[derive(Debug, Clone, Copy)]
@@ -306,9 +310,7 @@ impl Leader<'_> {
     async fn change(&self, change: Change) -> Result<(), String> {
         let changed = self.raft.change_membership(change, true).await;
         changed.map(drop).map_err(|error| match error {
-            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-                "this node is no longer the leader".to_owned()
-            }
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => CANNOT_WRITE.to_owned(),
             error => error.to_string(),
         })
     }
@@ -323,7 +325,7 @@ impl Leader<'_> {
             let _ = applied.send(is_rejected);
         };
         if !propose(self.state, self.raft, self.term, command, on_result).await {
-            return Err("this node is no longer the leader".to_owned());
+            return Err(CANNOT_WRITE.to_owned());
         }
         match timeout(APPLIED_WITHIN, result).await {
             Ok(Ok(false)) => Ok(()),
