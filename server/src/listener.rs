@@ -19,9 +19,12 @@ const SEND_BUFFER_BYTES: u32 = 64 * 1024;
 
 /// Idle time before the first TCP keepalive probe. The probes detect within 12 s a client that has
 /// lost power or its network, and so sends no FIN.
+#[cfg_attr(not(target_os = "linux"), allow(dead_code))]
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
+#[cfg_attr(not(target_os = "linux"), allow(dead_code))]
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time that sent data or keepalive probes may stay unacknowledged.
+#[cfg_attr(not(target_os = "linux"), allow(dead_code))]
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn for_clients(address: &ListenAddress) -> Result<TcpListener, Failure> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeVal;
+use nix::sys::time::{TimeVal, TimeValLike as _};
 
 /// Returns the user and system CPU time of this process.
 pub(super) fn used() -> Duration {
@@ -13,6 +13,5 @@ pub(super) fn used() -> Duration {
 }
 
 fn span(time: TimeVal) -> Duration {
-    let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
-    Duration::from_secs(seconds) + Duration::from_micros(time.tv_usec().unsigned_abs())
+    Duration::from_micros(time.num_microseconds().unsigned_abs())
 }

@@ -6,7 +6,7 @@ use std::future::{Ready, ready};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::Client;
+use evermind_client::{Client, Error};
 use evermind_process::exit::{self, Failure};
 
 /// A command that cannot run under a lock or a session on this system.
@@ -19,7 +19,11 @@ pub(super) struct Job<'a> {
 
 impl Job<'_> {
     /// Fails without acquiring anything.
-    pub(super) fn run(&self, _: &Client, _begin: impl Future) -> Ready<Result<ExitCode, Failure>> {
+    pub(super) fn run<T>(
+        &self,
+        _: &Client,
+        _begin: impl Future<Output = Result<T, Error>>,
+    ) -> Ready<Result<ExitCode, Failure>> {
         let failure = Failure::new(
             "running a command under a lock needs Linux: \
              on this system its processes could outlive the lease",
