@@ -75,8 +75,7 @@ impl Node {
         let mut dir = storage.dir;
         let id = dir.node();
         let table = storage.state_machine.handle();
-        let recorded = table.read(|table| table.member_name(id).cloned());
-        check_certificate(&config, id, recorded)?;
+        check_certificate(&config, id, table.read(|t| t.member_name(id).cloned()))?;
         let addresses = first_addresses(&config, &dir, joined);
         let (state, queue) = node_state(&dir, &environment, timing, table, addresses.clone());
         let _ = storage.observer.0.set(Arc::clone(&state));
@@ -113,7 +112,7 @@ impl Node {
             state: Arc::clone(&state),
             peers: peers.clone(),
             own,
-            seeds: config.seeds,
+            configured: config.seeds,
             join: config.join.map(|join| join.members).unwrap_or_default(),
         };
         seeds.check_at_start(&*environment.disk, dir.path()).await?;

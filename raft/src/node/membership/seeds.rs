@@ -49,12 +49,24 @@ fn first_token(table: &LockTable, own: &LocalMember) -> u64 {
     table.first_token().max(own.first_token)
 }
 
+/// Returns `true` if the cluster of the node `other` has taken the place of the cluster of `own`.
+fn supersedes(other: &Survey, own: &Survey) -> bool {
+    let admits = |cluster: &Survey, node: &Survey| {
+        (node.name.as_ref()).is_some_and(|name| cluster.admitted.contains(name))
+    };
+    // The operator removes the names of machines that are not expected back. The node from which
+    // the cluster was recovered still has its name. A name that is only pending proves nothing.
+    let has_joined = own.members.is_empty() || own.members.iter().any(|m| m.name == other.name);
+    other.first_token > own.first_token
+        && (admits(other, own) || (admits(own, other) && has_joined))
+}
+
 pub(crate) struct Seeds {
     pub(crate) state: Arc<NodeState>,
     pub(crate) peers: PeerClient,
     pub(crate) own: Arc<LocalMember>,
     /// The configured seeds. Only a node that has some can be superseded.
-    pub(crate) seeds: Vec<String>,
+    pub(crate) configured: Vec<String>,
     /// The addresses of `--join`, which only serve to find members.
     pub(crate) join: Vec<String>,
 }
@@ -67,7 +79,7 @@ impl Seeds {
         disk: &dyn Disk,
         path: &Path,
     ) -> Result<(), DataDirError> {
-        if !self.seeds.is_empty()
+        if !self.configured.is_empty()
             && let Err(reason) = self.survey().await
         {
             tracing::error!("{reason}");
@@ -80,7 +92,7 @@ impl Seeds {
 
     /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.
     pub(crate) async fn run(self) {
-        if self.seeds.is_empty() && self.join.is_empty() {
+        if self.configured.is_empty() && self.join.is_empty() {
             return;
         }
         let mut leader = self.state.leader.subscribe();
@@ -110,8 +122,8 @@ impl Seeds {
 
     /// Surveys the seeds once. Fails if another cluster has superseded this node's cluster.
     async fn survey(&self) -> Result<(), StopReason> {
-        let mut addresses = [self.seeds.as_slice(), &self.join].concat();
-        if !self.seeds.is_empty() {
+        let mut addresses = [self.configured.as_slice(), &self.join].concat();
+        if !self.configured.is_empty() {
             // The machine on which the cluster was recovered need not be a seed.
             let book = &self.peers.endpoint().addresses;
             addresses.extend(book.nodes().into_iter().filter_map(|node| book.get(node)));
@@ -134,13 +146,7 @@ impl Seeds {
 
     fn is_superseded_by(&self, other: &Survey) -> bool {
         evermind_lock::mutant!(SupersededKeepsServing: return false);
-        let own = describe(&self.state, &self.own);
-        // The operator removes the names of machines that are not expected back. The node from
-        // which the cluster was recovered still has its name.
-        let was_member = (other.name.as_ref()).is_some_and(|name| own.admitted.contains(name));
-        !self.seeds.is_empty()
-            && other.first_token > own.first_token
-            && (was_member || other.admitted.contains(&self.own.name))
+        !self.configured.is_empty() && supersedes(other, &describe(&self.state, &self.own))
     }
 
     /// Takes addresses and names from a node of this cluster. Every connection to such an address
@@ -162,5 +168,37 @@ impl Seeds {
             .filter_map(|m| Some((m.node, m.name.clone()?)));
         state.peers.hear_names(names);
         book.set_found(node, reply.target);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The survey of the node `members[0]`.
+    fn survey(first_token: u64, members: &[&str], pending: &[&str]) -> Survey {
+        let name = |text: &&str| text.parse().ok();
+        let member = |text| SurveyedMember {
+            node: 1,
+            name: name(text),
+            peer: String::new(),
+        };
+        Survey {
+            name: name(&members[0]),
+            cluster: None,
+            first_token,
+            admitted: members.iter().chain(pending).filter_map(name).collect(),
+            members: members.iter().map(member).collect(),
+            wall_ms: 0,
+        }
+    }
+
+    #[test]
+    fn only_a_newer_cluster_that_shares_a_member_supersedes() {
+        let own = survey(5, &["b", "a"], &["x"]);
+        assert!(supersedes(&survey(6, &["y"], &["b"]), &own));
+        assert!(supersedes(&survey(6, &["a"], &[]), &own));
+        assert!(!supersedes(&survey(4, &["a"], &["b"]), &own));
+        assert!(!supersedes(&survey(6, &["x"], &[]), &own));
     }
 }
