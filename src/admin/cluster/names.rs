@@ -77,7 +77,22 @@ pub(super) async fn compare(
             "upgrade it and run `evermind cluster upgrade`, or remove it by its id; nothing was changed",
         ));
     }
-    refuse_abbreviations(names, &select::names(&cluster))?;
+    let pending = cluster.pending_names.iter().map(|pending| &pending.name);
+    let admitted: BTreeSet<_> = members().map(|m| &m.name).chain(pending).collect();
+    let added = names.iter().filter(|name| !admitted.contains(name));
+    let added: Vec<_> = added.cloned().collect();
+    if let Some(dropped) = members().find(|member| !names.contains(&member.name))
+        && let Some(new) = added.first()
+    {
+        // Most likely a typo or a first label. Even if not, the new node would not vote in time.
+        let why = format!(
+            "this would remove the member {}, and admit {new}",
+            dropped.name
+        );
+        return Err(Failure::usage(why).hint(
+            "check that the names are complete; to exchange nodes, first `evermind cluster add` the new ones",
+        ));
+    }
     if members().any(|member| member.voter && !names.contains(&member.name)) {
         let stays = |m: &MemberInfo| m.wanted == WantedRole::Voter && names.contains(&m.name);
         if !members().any(|member| member.voter && stays(member)) {
@@ -96,46 +111,9 @@ pub(super) async fn compare(
                 .code(UNAVAILABLE)
         })?;
     }
-    let pending = cluster.pending_names.iter().map(|pending| &pending.name);
-    let admitted: BTreeSet<_> = members().map(|m| &m.name).chain(pending).collect();
-    let added = names.iter().filter(|name| !admitted.contains(name));
     let all = select::names(&cluster).into_iter().map(str::to_owned);
     Ok(Difference {
-        added: added.cloned().collect(),
+        added,
         removed: all.filter(|name| !names.contains(name)).collect(),
     })
-}
-
-/// Fails if one of `names` is the first label of a `known` name that would be removed. The other
-/// commands accept that label for the node.
-fn refuse_abbreviations(names: &[String], known: &BTreeSet<&str>) -> Result<(), Failure> {
-    let is_listed = |name: &str| names.iter().any(|listed| listed == name);
-    for full in known.iter().filter(|full| !is_listed(full)) {
-        if let Some((label, _)) = full.split_once('.')
-            && is_listed(label)
-            && !known.contains(label)
-        {
-            return Err(
-                Failure::usage(format!("this would remove {full}, and admit {label}")).hint(
-                    "`cluster set` takes full names; if you mean it, use `cluster remove` and `cluster add`",
-                ),
-            );
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_first_label_does_not_remove_its_node() {
-        let known = ["a.x", "b.x", "c", "c.x"].into();
-        let is_refused =
-            |names: [&str; 2]| refuse_abbreviations(&names.map(str::to_owned), &known).is_err();
-        assert!(is_refused(["a.x", "b"]));
-        assert!(!is_refused(["a.x", "d"]) && !is_refused(["b.x", "b"]));
-        assert!(!is_refused(["a.x", "c"]));
-    }
 }

@@ -1,5 +1,7 @@
 //! The commands that show and change the members by name.
 
+#![allow(clippy::many_single_char_names, reason = "the machines are a to e")]
+
 use std::fs;
 
 use super::bootstrap::{operate, succeeds};
@@ -60,10 +62,11 @@ fn nodes_are_added_changed_and_removed_by_name() {
     ok(format!("demote {a}"));
     operate(&cluster, "cluster ok-to-stop").failed(UNAVAILABLE, "1 of 2 voters");
     ok(format!("ok-to-stop {a} --wait 1m"));
-    ok(format!("remove {a}"));
+    ok("remove 1".into());
+    assert!(!contexts().contains(&format!("{a}:7600")));
     assert_eq!(row(&ok(String::new()), &a), None);
     let audit = succeeds(&cluster, "audit").stdout;
-    assert!(audit.contains(&format!("name={a} role=leaving")), "{audit}");
+    assert!(audit.contains(&format!("name={e} role=leaving")), "{audit}");
 }
 
 #[test]
@@ -75,6 +78,7 @@ fn set_and_ok_to_stop_keep_the_majority() {
         operate(&cluster, &format!("cluster {words}")).failed(code, why);
     };
     ok("ok-to-stop --wait 1m".into());
+    fails(format!("set {a} {b} typo.invalid"), 2, "and admit typo");
     // It does not wait for the new nodes.
     assert!(ok(format!("set {a} {b} {c} {d} {e}")).contains("admitted"));
     cluster.node(4).start();
@@ -94,6 +98,7 @@ fn set_and_ok_to_stop_keep_the_majority() {
     assert_eq!(row(&table, &d).unwrap(), "voter down");
     assert!(table.contains("degraded: 3 of 5"), "{table}");
     fails(format!("set {a} {d} {e}"), UNAVAILABLE, "lose the majority");
+    ok("add elsewhere.invalid --no-wait".into());
     fails("set elsewhere.invalid".into(), 1, "none of these names");
     fails(format!("remove {b}"), 1, "no majority");
     assert_eq!(cluster.members(1).len(), 5);
