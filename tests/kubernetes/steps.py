@@ -36,6 +36,10 @@ def deleted_volume(release):
 
 def scaling(release):
     pods = [release.pod(n) for n in range(3)]
+    release.kubectl("delete", "configmap", f"{NAME}-cluster")
+    assert "cannot be lowered" in release.upgrade("--set=replicas=1", check=False).stderr
+    release.upgrade("--wait-for-jobs")
+    release.cluster_id()
     with release.clients:
         for replicas in (5, 3, 5):
             release.upgrade(f"--set=replicas={replicas}")

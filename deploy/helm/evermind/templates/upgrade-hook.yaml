@@ -1,10 +1,10 @@
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) | dig "spec" "replicas" .Values.replicas | int }}
-{{- if not .Values.upgradeHook.enabled }}
-{{- if lt (int .Values.replicas) $current }}
-{{- fail "replicas cannot be lowered while upgradeHook.enabled is false: the deleted pods would stay voters" }}
-{{- end }}
 {{- /* An install renders the hook too: a rollback runs the hooks of the revision that it returns to. */}}
-{{- else if or .Release.IsInstall (not (include "evermind.needsBootstrap" .)) }}
+{{- if not (and .Values.upgradeHook.enabled (or .Release.IsInstall (not (include "evermind.needsBootstrap" .)))) }}
+{{- if lt (int .Values.replicas) $current }}
+{{- fail "replicas cannot be lowered while the upgrade hook is disabled or no running cluster is recorded: the deleted pods would stay voters" }}
+{{- end }}
+{{- else }}
 {{- $commands := list (concat (list "cluster" "set") (include "evermind.nodes" . | fromJsonArray)) }}
 {{- /* A rolling update ignores the disruption budget. A single node never tolerates a failure. */}}
 {{- if and .Values.upgradeHook.requireFailureTolerance (gt $current 1) }}
