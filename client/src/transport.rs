@@ -40,6 +40,7 @@ const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// An API request, which may be sent several times as retries or hedged requests.
 #[derive(Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Call {
     pub(crate) method: Method,
     pub(crate) path: String,

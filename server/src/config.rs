@@ -82,7 +82,7 @@ impl ServeConfig {
         let tls = tls_source(&settings)?;
         let insecure_http = settings.insecure_http.unwrap_or_default();
         let insecure_peers = settings.insecure_peers.unwrap_or_default();
-        let place = Place::new(&settings, join_token)?;
+        let place = Place::new(&settings, join_token.as_deref())?;
         let ip = default_ip(&settings)?;
         let listen = ListenAddress::new("--listen", settings.listen, (ip, HTTP_PORT))?;
         let peer_listen =

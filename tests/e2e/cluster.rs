@@ -2,8 +2,8 @@
 
 mod accidents;
 mod backup;
-mod certificates;
 mod bootstrap;
+mod certificates;
 mod crash;
 mod damaged_snapshot;
 mod failover;

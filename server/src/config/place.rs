@@ -32,7 +32,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(super) fn new(settings: &Settings, join_token: Option<String>) -> Result<Self, Failure> {
+    pub(super) fn new(settings: &Settings, join_token: Option<&str>) -> Result<Self, Failure> {
         let mut place = Self {
             name: name(settings)?,
             seeds: settings.seeds.clone().unwrap_or_default(),
@@ -166,17 +166,13 @@ fn initial_member(settings: &Settings) -> Result<(BTreeMap<NodeId, String>, Stri
 
 fn join_config(
     members: &[String],
-    token: Option<String>,
+    token: Option<&str>,
     settings: &Settings,
 ) -> Result<JoinConfig, Failure> {
     if !settings.has_cluster {
-        required(
-            token.as_ref(),
-            "--join-token-file",
-            "--join-token-file join-token",
-        )?;
+        required(token, "--join-token-file", "--join-token-file join-token")?;
     }
-    let token = token.as_deref().map(str::parse::<JoinToken>).transpose();
+    let token = token.map(str::parse::<JoinToken>).transpose();
     let token = token.map_err(|error| {
         Failure::usage(format!("--join-token: {error}"))
             .hint("create a join token with `evermind cluster token`")

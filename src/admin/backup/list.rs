@@ -22,7 +22,8 @@ pub(super) fn run(dir: &Path, json: bool) -> Result<ExitCode, Failure> {
     if json {
         let summary =
             |(file, header): &(Entry, _)| Summary::new(&file.path, file.bytes, header).json;
-        output::line(&serde_json::Value::from_iter(backups.iter().map(summary)).to_string())?;
+        let list: serde_json::Value = backups.iter().map(summary).collect();
+        output::line(&list.to_string())?;
     } else if backups.is_empty() {
         say!("no backups in {}", dir.display());
     } else {

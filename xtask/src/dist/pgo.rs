@@ -44,11 +44,11 @@ pub(crate) fn build(
     process::run(merge)?;
 
     let flag = format!("-Cprofile-use={}", profile.display());
-    let built = build("use", &[flags, &[&flag]].concat())?;
+    let optimised = build("use", &[flags, &[&flag]].concat())?;
     let program = dir.join("evermind");
     // A running binary cannot be overwritten, only replaced.
     let _ = fs::remove_file(&program);
-    fs::copy(&built, &program).with_context(|| format!("copying {}", built.display()))?;
+    fs::copy(&optimised, &program).with_context(|| format!("copying {}", optimised.display()))?;
     Ok(program)
 }
 

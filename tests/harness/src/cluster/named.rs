@@ -67,7 +67,7 @@ impl TestCluster {
         assert!(ended.status.success(), "{ended:?}");
         let contexts = fs::read_to_string(cluster.dir().join("contexts.toml")).unwrap();
         let (_, token) = contexts.split_once("admin-token = \"").unwrap();
-        cluster.admin_token = token.split_once('"').unwrap().0.to_owned();
+        cluster.admin_token = token.split_once('"').unwrap().0.into();
         cluster
     }
 

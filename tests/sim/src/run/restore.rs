@@ -14,7 +14,7 @@ mod scene;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use evermind_checker::history::{Moment, Reply};
+use evermind_checker::history::Reply;
 use evermind_checker::rules::restore::{Restore, check_restore};
 use evermind_lock::command::{Action, ChangeMember};
 use evermind_lock::limits::LEASE_MS_MAX;
@@ -226,8 +226,7 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
     scene.pause(0, 2 * SECOND_US)?;
     scene.world.start(leader);
 
-    let Moment(ends_ns) = restore.hold_off_ends();
-    let ends_us = ends_ns / 1_000;
+    let ends_us = restore.hold_off_ends().0 / 1_000;
     scene.steps(ends_us.saturating_sub(scene.world.now_us()))?;
     if ends_hold_off {
         end_hold_off(scene)?;
@@ -315,7 +314,7 @@ fn refuses_to_lose_its_voter(scene: &mut Scene) -> Result<(), String> {
     scene.steps(SECOND_US / 2)?;
     match decided.try_recv() {
         Ok(Decided::Refused(Refusal::Member(MemberRefusal::LastVoter))) => {
-            scene.reached.push("refused Member LastVoter")
+            scene.reached.push("refused Member LastVoter");
         }
         other => return Err(format!("demotion of the last voter: {other:?}")),
     }
