@@ -246,7 +246,14 @@ impl<'a> Exchange<'a> {
         }
         self.clients.recorder.with(|history| {
             let same = |record: &&mut Record| {
-                record.client == granted.client && record.idempotency == granted.idempotency
+                // A client can misuse a key for another request.
+                (record.client, &record.idempotency, &record.key, &record.op)
+                    == (
+                        granted.client,
+                        &granted.idempotency,
+                        &granted.key,
+                        &granted.op,
+                    )
             };
             for record in history.records.iter_mut().filter(same) {
                 // A request without a response is recorded with the uuid of an earlier refusal.
