@@ -199,7 +199,8 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
         },
         RecordKey::ReservedNode(_) => MEMBERS_MAX * record((12_u8, N), (12_u8, N)),
         RecordKey::Roster => {
-            let name = || text(evermind_lock::limits::NODE_NAME_BYTES_MAX);
+            // A label has at most 63 bytes.
+            let name = || "x.".repeat(NODE_NAME_BYTES_MAX / 2) + "x";
             let names = vec![(N, name()); MEMBERS_MAX];
             record(16_u8, (16_u8, names, vec![(name(), 0_u8); MEMBERS_MAX], N))
         },
