@@ -12,6 +12,7 @@ use crate::damage::{Damage, damaged};
 #[allow(dead_code, reason = "the server uses the rest")]
 #[path = "../../server/src/tls"]
 mod tls {
+    mod any_name;
     mod certificate;
     mod chain;
     pub mod loaded;
@@ -61,6 +62,6 @@ pub fn run(input: &[u8]) {
     }
     // The CA did not sign anything else.
     if let Ok(loaded) = loaded {
-        assert_eq!((loaded.node, loaded.cluster.as_str()), (7, "prod"));
+        assert!(loaded.chain.leaf().nodes().eq([(7, "prod")]));
     }
 }
