@@ -23,6 +23,7 @@ use crate::cli::output::{self, Output};
 
 /// Timeout for a node to apply the new cluster version.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a command stops. With `--json`, a failed request prints the server's response.
 enum Stop {
@@ -135,6 +136,9 @@ impl Operator<'_> {
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
             Command::Upgrade { .. } => {
+                // The leader records a node's release a moment after its restart. If the wait
+                // fails, the request below is refused with the reason.
+                let _ = wait(&self.observer, REPORT_TIMEOUT, Goal::SameRelease).await;
                 self.client.raise_level().await?;
                 let cluster = wait(&self.observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?;
                 format!("the cluster version is {}", cluster.level)

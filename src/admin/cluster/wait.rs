@@ -25,6 +25,8 @@ pub(super) enum Goal<'a> {
     Added(&'a [String]),
     /// These names are not admitted, and their members have left.
     Removed(&'a [String]),
+    /// All members support the same cluster version.
+    SameRelease,
     /// The cluster version is the highest that all members support.
     Upgraded,
 }
@@ -57,7 +59,7 @@ impl Goal<'_> {
         if let Some(why) = self.pending(info) {
             return Err(why);
         }
-        if matches!(self, Self::Upgraded) {
+        if matches!(self, Self::SameRelease | Self::Upgraded) {
             return Ok(info);
         }
         if info.joint {
@@ -114,6 +116,11 @@ impl Goal<'_> {
                     newest(name).and_then(|member| lacks(member.id, &WantedRole::Leaving));
                 Some(leaving.unwrap_or_else(|| format!("{name} is still admitted")))
             }
+            Self::SameRelease => {
+                let highest = info.members.iter().map(|member| member.level).max()?;
+                let old = info.members.iter().find(|member| member.level < highest)?;
+                Some(format!("{} still reports an older release", old.label()))
+            }
             Self::Upgraded => {
                 let supported = info.members.iter().map(|member| member.level).min()?;
                 (info.level < supported)
@@ -165,6 +172,21 @@ mod tests {
     use evermind_client::{NodeRole, Response};
 
     use super::*;
+
+    #[test]
+    fn an_upgrade_waits_for_the_report_of_a_restarted_member() {
+        let of = |levels: [u8; 2]| ClusterInfo {
+            members: (levels.into_iter())
+                .map(|level| MemberInfo {
+                    level,
+                    ..MemberInfo::default()
+                })
+                .collect(),
+            ..ClusterInfo::default()
+        };
+        assert!(Goal::SameRelease.pending(&of([2, 1])).is_some());
+        assert!(Goal::SameRelease.pending(&of([2, 2])).is_none());
+    }
 
     /// The view of leader 1, one second after `began`. Node 2 is a voter, node 3 a learner.
     fn leader(began: Moment, silences_ms: [u64; 2]) -> [View; 1] {
