@@ -267,7 +267,12 @@ impl Operator<'_> {
             replaces,
             ..MemberRequest::default()
         };
+        let leaves = replaces.or((role == WantedRole::Leaving).then_some(node));
+        let was_member = views::known(&self.views)
+            .any(|cluster| cluster.members.iter().any(|m| Some(m.id) == leaves));
         match self.client.change_member(node, &request).await {
+            // The node that leaves may exit before it responds, and the retry finds it gone.
+            Err(error) if was_member && error.code() == Some(&Code::MemberNotFound) => {}
             // Send `force` only when needed, because version 0.1.0 rejects the field.
             Err(error) if force && error.code() == Some(&Code::ClusterConflict) => {
                 request.force = true;
