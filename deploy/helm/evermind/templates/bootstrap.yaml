@@ -12,8 +12,8 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A Job's pod is immutable, so another pod needs another name.
-  name: {{ $name }}-{{ sha256sum $pod | trunc 6 }}
+  # A Job is immutable and runs once, so another pod or another attempt needs another name.
+  name: {{ $name }}-{{ print $pod .Release.Revision | sha256sum | trunc 6 }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "evermind.labels" . | nindent 4 }}
