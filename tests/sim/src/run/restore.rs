@@ -64,7 +64,7 @@ enum Recovery {
     NewCluster,
 }
 
-/// The scripts of the seeds, all equally likely.
+/// The scripts take turns, so that any 100 consecutive seeds run each one: CI requires their coverage.
 const SCRIPTS: [(Loss, Recovery); 12] = [
     (Loss::AllDisks, Recovery::Restore),
     (Loss::AllDisks, Recovery::FromBackup),
@@ -103,7 +103,8 @@ const SCRIPTS: [(Loss, Recovery); 12] = [
 /// Runs a seed.
 pub fn seed(seed: u64, trace: &Trace) -> Report {
     let rng = Rng::new(seed).named("restore");
-    let (loss, recovery) = rng.pick(&SCRIPTS);
+    let (turn, scripts) = (seed / super::RESTORE_EVERY, SCRIPTS.len() as u64);
+    let (loss, recovery) = SCRIPTS[usize::try_from(turn % scripts).expect("a small number")];
     trace!(trace, "script: {loss:?}, {recovery:?}");
     let setup = if loss == Loss::WithFlags {
         Setup::Flags
@@ -129,6 +130,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let mut scene = Scene {
         world,
         rng,
+        is_variant: (turn + turn / scripts) % 2 == 1,
         reached: Vec::new(),
         may_exit: Vec::new(),
     };

@@ -16,7 +16,7 @@ impl Scene {
     pub(super) fn bootstrap(&mut self, bootstrap: &Bootstrap) -> Result<(), String> {
         let first = self.rng.pick(&NODES);
         let mut coordinators = vec![first];
-        if self.rng.chance(400) {
+        if !self.is_variant {
             coordinators.push(self.rng.pick(&self.world.others(first)));
             self.reached.push("bootstrap with two operators");
         }
@@ -27,7 +27,7 @@ impl Scene {
             operators.push(self.world.add_client(finish));
         }
         // A coordinator that loses its disk after the commit leaves the others without a log.
-        if coordinators.len() == 1 && self.rng.chance(300) {
+        if coordinators.len() == 1 {
             self.pause(0, BOOTSTRAP_US)?;
             self.wipe(self.rng.pick(&self.world.others(first)))?;
             self.reached.push("bootstrap with a wiped disk");

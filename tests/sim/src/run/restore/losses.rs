@@ -75,7 +75,7 @@ impl Scene {
     pub(super) fn bring_back_old_nodes(&mut self, is_partitioned: bool) -> Result<(), String> {
         self.may_exit = OLD.into();
         // The operator may not expect the machines back.
-        let is_given_up = self.rng.chance(500);
+        let is_given_up = self.is_variant;
         if is_given_up {
             self.admit_old_names(Role::Leaving)?;
             self.reached

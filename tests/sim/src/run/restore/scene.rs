@@ -14,6 +14,8 @@ const WITHIN_US: u64 = 15 * SECOND_US;
 pub(super) struct Scene {
     pub(super) world: World,
     pub(super) rng: Rng,
+    /// Selects a script's rare branches. It alternates between scripts and between rounds.
+    pub(super) is_variant: bool,
     /// The coverage names of the situations that have occurred.
     pub(super) reached: Vec<&'static str>,
     /// The machines whose nodes are expected to exit.
