@@ -1,0 +1,22 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>sh.evermind</groupId>
+    <artifactId>evermind-parent</artifactId>
+    <version>0.1.0</version>
+  </parent>
+
+  <artifactId>evermind-sdk</artifactId>
+  <description>Distributed locks with fencing tokens: the Java client of Evermind.</description>
+
+  <dependencies>
+    <!-- 33 KB without dependencies, so applications keep their own version of Jackson. -->
+    <dependency>
+      <groupId>com.grack</groupId>
+      <artifactId>nanojson</artifactId>
+      <version>1.10</version>
+    </dependency>
+  </dependencies>
+</project>
