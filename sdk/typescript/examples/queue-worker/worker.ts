@@ -1,5 +1,7 @@
 // A queue worker with fencing in PostgreSQL: a worker that was paused for longer than its lease may resume
 // while another one works. The token in the WHERE clause prevents it from overwriting newer results.
+// Each holder writes once, and its result does not depend on the stored result. For a read-modify-write,
+// see ../fencing/counter.ts.
 import type { Evermind } from 'evermind';
 import type { Pool } from 'pg';
 
