@@ -1,0 +1,137 @@
+"""The driver of `evermind.aio`. tests/conformance/README.md defines the protocol."""
+
+import asyncio
+import contextvars
+import json
+import sys
+from functools import partial
+from typing import Any
+
+from protocol import (
+    Command,
+    RoutineError,
+    describe,
+    report_error,
+    report_event,
+    report_leader,
+    seconds,
+    terms,
+    write,
+)
+
+from evermind import aio
+
+client: aio.Client
+endpoints: list[str]
+tasks: dict[str, asyncio.Task[Any]] = {}
+handles: dict[str, Any] = {}
+ends: dict[str, asyncio.Event] = {}
+contexts: dict[str, contextvars.Context] = {}
+followers: set[asyncio.Task[Any]] = set()
+
+
+def when_set(event: asyncio.Event, action: Any) -> None:
+    task = asyncio.create_task(event.wait())
+    followers.add(task)
+    task.add_done_callback(lambda _: task.cancelled() or action())
+
+
+async def hold(command: Command, lock: aio.Lock) -> None:
+    name = command["id"]
+    async with lock as held:
+        handles[name], ends[name] = held, asyncio.Event()
+        contexts[name] = contextvars.copy_context()
+        write(name, "ok", **describe(held))
+        try:
+            await ends[name].wait()
+        except asyncio.CancelledError:
+            # The routine ends normally, as the protocol requires.
+            write(name, "lost")
+        if command.get("fail"):
+            raise RoutineError
+
+
+async def run(command: Command) -> dict[str, Any] | None:
+    global client, endpoints
+    name, key, of = command["id"], command.get("key", ""), command.get("of", "")
+    match command["op"]:
+        case "connect":
+            endpoints = command["endpoints"]
+            client = aio.Client(endpoints, api_key=command["apiKey"])
+            return {"batches": True}
+        case "acquire":
+            return describe(await client.acquire(**terms(command)))
+        case "extend":
+            left = await client.extend(key, command["uuid"], command["by"] / 1000)
+            return {"remaining": left * 1000}
+        case "release":
+            await client.release(key, command["uuid"])
+        case "get":
+            return {"held": await client.get(key) is not None}
+        case "lock":
+            source = handles.get(command.get("session", ""), client)
+            await hold(command, source.lock(**terms(command)))
+        case "campaign":
+            lease = seconds(command, "lease")
+            await hold(command, client.campaign(key, value=command.get("value"), lease=lease))
+        case "session":
+            session = handles[name] = await client.session(command["ttl"] / 1000)
+            when_set(session.lost, partial(write, name, "lost"))
+            return {"remaining": session.remaining() * 1000}
+        case "remaining":
+            return {"remaining": handles[of].remaining() * 1000}
+        case "end" if of in ends:
+            ends[of].set()
+            await tasks[of]
+        case "end":
+            await handles[of].aclose()
+        case "watch":
+            options = {
+                k: command[k] for k in ("key", "prefix", "snapshot", "after") if k in command
+            }
+            async for event in client.events(**options):
+                report_event(name, event)
+        case "observe":
+            async for leader in client.observe(key):
+                report_leader(name, leader)
+        case "createKey":
+            await aio.create_api_key(command["licenceKey"], endpoints)
+        case "close":
+            await client.aclose()
+    return None
+
+
+def finish(name: str, task: asyncio.Task[Any]) -> None:
+    error = asyncio.CancelledError() if task.cancelled() else task.exception()
+    if name in ends:
+        # The outcome of a routine is the result of `end`.
+        return
+    if error:
+        report_error(name, error)
+    else:
+        write(name, "ok", **(task.result() or {}))
+
+
+def start(command: Command) -> None:
+    name = command["id"]
+    if command["op"] == "cancel":
+        tasks[command["of"]].cancel()
+    context = contexts.get(command.get("inside", "")) or contextvars.Context()
+    task = tasks[name] = context.run(asyncio.create_task, run(command))
+    task.add_done_callback(partial(finish, name))
+    if "until" in command:
+        when_set(handles[command["until"]].lost, task.cancel)
+
+
+async def main() -> None:
+    reader = asyncio.StreamReader(limit=1 << 24)
+    protocol = asyncio.StreamReaderProtocol(reader)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
+    async for line in reader:
+        commands = json.loads(line)
+        for command in commands if isinstance(commands, list) else [commands]:
+            start(command)
+    await asyncio.gather(*tasks.values(), return_exceptions=True)
+
+
+asyncio.run(main())

@@ -1,0 +1,83 @@
+"""The translations that both drivers share."""
+
+import asyncio
+import json
+import math
+import os
+import threading
+import traceback
+from typing import Any, TypeAlias
+
+import evermind
+
+Command: TypeAlias = dict[str, Any]
+
+
+class RoutineError(Exception):
+    pass
+
+
+CLASSES = {
+    evermind.LockNotAcquired: "not_acquired",
+    evermind.NotOwner: "not_owner",
+    evermind.LockNotFound: "not_found",
+    evermind.LockLost: "lost",
+    evermind.Unauthorized: "auth",
+    evermind.QuotaExceeded: "quota",
+    evermind.LicenceInactive: "licence",
+    evermind.RateLimited: "rate_limited",
+    evermind.Unavailable: "unavailable",
+    evermind.OutcomeUnknown: "unknown_outcome",
+    ValueError: "invalid",
+    asyncio.CancelledError: "cancelled",
+    KeyboardInterrupt: "cancelled",
+    RoutineError: "routine",
+}
+writing = threading.Lock()
+
+
+def write(name: str, kind: str, **fields: object) -> None:
+    with writing:
+        os.write(1, json.dumps({"id": name, "type": kind, **fields}).encode() + b"\n")
+
+
+def report_error(name: str, error: BaseException) -> None:
+    kind = next((text for kind, text in CLASSES.items() if isinstance(error, kind)), "other")
+    message = "".join(traceback.format_exception(error, limit=0))
+    write(name, "error", message=message, code=getattr(error, "code", None), **{"class": kind})
+
+
+def report_event(name: str, event: evermind.Event) -> None:
+    write(name, "event", event=event.type, key=event.key, fencingToken=event.fencing_token)
+
+
+def report_leader(name: str, leader: evermind.Leader | None) -> None:
+    write(
+        name, "leader", fencingToken=leader and leader.fencing_token, value=leader and leader.value
+    )
+
+
+def describe(lease: evermind.Lease) -> dict[str, Any]:
+    return {
+        "fencingToken": lease.fencing_token,
+        "fenceFrom": lease.fence_from,
+        "uuid": lease.uuid,
+        "remaining": lease.remaining() * 1000,
+    }
+
+
+def seconds(command: Command, field: str) -> float | None:
+    value = command.get(field)
+    return math.inf if value == "forever" else None if value is None else value / 1000
+
+
+def terms(command: Command) -> dict[str, Any]:
+    return {
+        "key": command.get("keys") or command["key"],
+        "lease": seconds(command, "lease"),
+        "wait": seconds(command, "wait"),
+        "max_hold": seconds(command, "maxHold"),
+        "uuid": command.get("uuid"),
+        "shared": command.get("mode") == "shared",
+        "limit": command.get("limit"),
+    }

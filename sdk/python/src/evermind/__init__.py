@@ -1,0 +1,53 @@
+"""Distributed locks with leases, queued waits and fencing tokens.
+
+Start with `Client`, or with `evermind.aio.Client` for asyncio. `evermind.testing` starts a cluster.
+"""
+
+from evermind._blocking.client import Client, create_api_key
+from evermind._blocking.lock import HeldLock, Lock
+from evermind._blocking.session import Session
+from evermind._errors import (
+    ClientClosed,
+    EvermindError,
+    InvalidRequest,
+    LicenceInactive,
+    LockLost,
+    LockNotAcquired,
+    LockNotFound,
+    NotOwner,
+    OutcomeUnknown,
+    QuotaExceeded,
+    RateLimited,
+    Unauthorized,
+    Unavailable,
+)
+from evermind._options import LockOptions
+from evermind._records import Event, Holder, Leader, Lease, LockInfo
+
+# In the order of the reference documentation.
+__all__ = [  # noqa: RUF022
+    "Client",
+    "LockOptions",
+    "Lock",
+    "HeldLock",
+    "Lease",
+    "Session",
+    "LockInfo",
+    "Holder",
+    "Event",
+    "Leader",
+    "create_api_key",
+    "EvermindError",
+    "LockNotAcquired",
+    "LockLost",
+    "NotOwner",
+    "LockNotFound",
+    "Unauthorized",
+    "QuotaExceeded",
+    "LicenceInactive",
+    "RateLimited",
+    "Unavailable",
+    "OutcomeUnknown",
+    "InvalidRequest",
+    "ClientClosed",
+]

@@ -1,0 +1,1 @@
+"""The blocking API, which runs the core on a private thread."""

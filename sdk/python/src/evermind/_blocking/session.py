@@ -1,0 +1,76 @@
+"""The blocking session."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from evermind._blocking.engine import Engine
+from evermind._blocking.lock import Lock
+from evermind._blocking.runner import Runner
+from evermind._core.session import KeptSession
+from evermind._errors import ClientClosed, LockLost
+from evermind._options import Keys, LockOptions, session_terms
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Session:
+    """Keeps many locks alive with one request. As a context manager, it closes at the end."""
+
+    def __init__(self, engine: Engine, runner: Runner, kept: KeptSession) -> None:
+        """@private"""  # noqa: D415
+        self.name: str = kept.name
+        """The public name, such as `ses_7`, under which `evermind session list` shows it."""
+        self._engine = engine
+        self._runner = runner
+        self._kept = kept
+        self._lost = threading.Event()
+        kept.on_lost = self._report
+        if kept.error:
+            self._report()
+
+    @property
+    def lost(self) -> threading.Event:
+        """An event that is set when the session is closed or may have expired, and after a fork."""
+        if not self._kept.core.is_inherited:
+            return self._lost
+        event = threading.Event()
+        event.set()
+        return event
+
+    def remaining(self) -> float:
+        """Return the seconds for which the session is certain to last, or 0."""
+        return self._kept.remaining()
+
+    def lock(
+        self,
+        key: Keys,
+        *,
+        on_lost: Callable[[LockLost], object] | None = None,
+        **options: Unpack[LockOptions],
+    ) -> Lock:
+        """Create a lock of this session, like `Client.lock` but without `lease`.
+
+        It is lost when the session ends, at its `max_hold`, and when a keep-alive reports a forced
+        release, up to a third of the `ttl` later. A failed release is repeated in the background.
+        """
+        terms = session_terms(self._engine.config.prefix, key, options)
+        return Lock(self._engine, self._kept.take, terms, on_lost)
+
+    def close(self) -> None:
+        """Close the session, which releases all its locks. Takes at most 2 s, and never fails."""
+        with contextlib.suppress(ClientClosed):
+            self._runner.call(self._kept.close)
+
+    def __enter__(self) -> Session:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _report(self) -> None:
+        self._lost.set()

@@ -1,0 +1,96 @@
+"""The settings of a client, from its arguments and the environment."""
+
+import os
+import re
+import socket
+import ssl
+from collections.abc import Iterable
+from typing import TypeAlias
+from urllib.parse import SplitResult, urlsplit
+
+Endpoints: TypeAlias = str | Iterable[str] | None
+CaFile: TypeAlias = str | os.PathLike[str] | None
+
+_DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
+_OWNER_MAX = 128
+
+
+class Config:
+    """The addresses of a cluster, and the trust in its certificates."""
+
+    def __init__(self, endpoints: Endpoints, ca_file: CaFile) -> None:
+        if endpoints is None:
+            endpoints = _variable("EVERMIND_BASE_URL") or _DEV
+        if isinstance(endpoints, str):
+            endpoints = endpoints.replace(",", " ").split()
+        self.urls = [_parse(url) for url in endpoints]
+        if not self.urls:
+            raise ValueError("endpoints is empty: pass a URL such as http://host:7601")
+        self.tls = None
+        if any(url.scheme == "https" for url in self.urls):
+            ca_file = ca_file or _variable("EVERMIND_CA_FILE")
+            try:
+                self.tls = ssl.create_default_context(cafile=ca_file)
+            except OSError as error:
+                raise ValueError(f"cannot load the CA file {ca_file}: {error}") from error
+
+
+class ClientConfig(Config):
+    """The settings of a client that has an API key."""
+
+    def __init__(
+        self,
+        endpoints: Endpoints,
+        ca_file: CaFile,
+        api_key: str | None,
+        prefix: str,
+        owner: str | None,
+    ) -> None:
+        super().__init__(endpoints, ca_file)
+        if api_key is None:
+            api_key = _variable("EVERMIND_API_KEY")
+        if not isinstance(api_key, str) or not re.fullmatch("[!-~]+", api_key):
+            raise ValueError(
+                "the API key is missing or malformed: pass api_key or set EVERMIND_API_KEY, "
+                "which `evermind dev` prints"
+            )
+        if not isinstance(prefix, str):
+            raise TypeError(f"prefix must be a str, not {type(prefix).__name__}")
+        self.api_key = api_key
+        self.prefix = prefix
+        self.owner = owner if owner is None else label("owner", owner)
+
+
+def default_owner() -> str | None:
+    """Return `user@host:pid`, or `None` if the server would reject it."""
+    user = _variable("USER") or _variable("USERNAME")
+    owner = f"{user + '@' if user else ''}{socket.gethostname()}:{os.getpid()}"
+    return owner if len(owner) <= _OWNER_MAX and owner.isascii() and owner.isprintable() else None
+
+
+def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") -> str:
+    """Validate a key or an owner, and return it with its prefix."""
+    if not isinstance(value, str):
+        raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+    whole = prefix + value
+    has_control = not whole.isprintable() and re.search("[\0-\x1f\x7f-\x9f]", whole)
+    if not value or has_control or len(whole.encode()) > bytes_max:
+        raise ValueError(f"{name} must be 1 to {bytes_max} bytes without control characters")
+    return whole
+
+
+def _variable(name: str) -> str | None:
+    return os.environ.get(name, "").strip() or None
+
+
+def _parse(text: str) -> SplitResult:
+    if not isinstance(text, str):
+        raise TypeError(f"an endpoint must be a str, not {type(text).__name__}")
+    # The message omits the URL, which may have a password.
+    error = ValueError("an endpoint must be http[s]://host[:port][/path], without a password")
+    if not re.fullmatch("https?://[!-~]+", text) or re.search("[@?#]", text):
+        raise error
+    url = urlsplit(text.rstrip("/"))
+    if not url.hostname or url.port == 0:
+        raise error
+    return url

@@ -1,0 +1,99 @@
+"""The bookkeeping of a lock object, which both APIs share."""
+
+import math
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+
+from evermind._core.core import Core
+from evermind._core.grant import Grant
+from evermind._errors import InvalidRequest
+from evermind._options import Terms
+from evermind._time import Duration, seconds
+
+Take: TypeAlias = Callable[[Core, Terms, float, bool], Coroutine[Any, Any, Grant]]
+"""Acquires a lock with a lease, in a session, or in an election."""
+
+H = TypeVar("H")
+
+# The grants of the enclosing `with` blocks. Tasks that start within a block inherit them.
+_enclosing: ContextVar[tuple[Grant, ...]] = ContextVar("evermind", default=())
+
+
+class _Hold(NamedTuple):
+    caller: object
+    in_block: bool
+    grant: Grant
+    handle: Any
+
+
+class Holds(Generic[H]):
+    """The grants of one lock object, by the thread or task that has acquired them.
+
+    Each change is one list operation, so threads need no mutex, which a fork could leave locked.
+    """
+
+    def __init__(self) -> None:
+        self._holds: list[_Hold] = []
+
+    def add(self, caller: object, in_block: bool, grant: Grant, handle: H) -> None:
+        """Record a grant."""
+        for hold in self._holds[:]:
+            if hold.grant.is_released and not hold.in_block:
+                self._remove(hold)
+        self._holds.append(_Hold(caller, in_block, grant, handle))
+        if in_block:
+            _enclosing.set((*(each for each in _enclosing.get() if each.is_held), grant))
+
+    def newest(self, caller: object) -> H:
+        """Return the caller's newest grant."""
+        for hold in self._holds[::-1]:
+            if hold.caller == caller and (hold.in_block or not hold.grant.is_released):
+                handle: H = hold.handle
+                return handle
+        raise RuntimeError("this thread or task does not hold the lock: acquire it first")
+
+    def leave_block(self, caller: object) -> H:
+        """Remove the grant of a block that ends. Frameworks may end it in another thread."""
+        blocks = [hold for hold in self._holds[:] if hold.in_block]
+        own = [hold for hold in blocks if hold.caller == caller]
+        if not own and len(blocks) != 1:
+            raise RuntimeError("this block began in another thread or task: use a lock for each")
+        hold = (own or blocks)[-1]
+        self._remove(hold)
+        handle: H = hold.handle
+        return handle
+
+    def _remove(self, hold: _Hold) -> None:
+        try:  # noqa: SIM105 - `suppress` is ten times slower.
+            self._holds.remove(hold)
+        except ValueError:
+            pass
+
+
+def wait_of(terms: Terms, blocking: bool, timeout: Duration | None) -> float:
+    """Return the wait of `acquire`. Callers of a bare `acquire()` do not check its result."""
+    if not isinstance(blocking, bool):
+        raise TypeError(f"blocking must be a bool, not {blocking!r}: use timeout= for a time")
+    if timeout is None:
+        return (terms.wait if terms.has_wait else math.inf) if blocking else 0
+    if not blocking:
+        raise ValueError("a call with blocking=False cannot have a timeout")
+    return seconds("timeout", timeout)
+
+
+def refuse_reentry(core: Core, terms: Terms) -> None:
+    """Raise if the lock cannot be granted before an enclosing block has ended."""
+    asked = terms.body
+    permits = asked.get("permits", 1)
+    for grant in _enclosing.get():
+        if not grant.is_held or grant.core is not core or set(grant.keys).isdisjoint(terms.keys):
+            continue
+        held = grant.granted.config
+        if "mode" in asked and held.get("mode") == "shared":
+            continue
+        permits += held.get("permits", 1)
+        if "limit" in asked and permits <= held.get("limit", 0):
+            continue
+        message = f"an enclosing block already holds {grant.keys[0]!r}: pass its lock on instead"
+        raise InvalidRequest(message, "reentrant")

@@ -1,0 +1,97 @@
+"""The calls that correspond to one request of the API."""
+
+from collections.abc import Iterable
+from typing import Any
+from urllib.parse import urlencode
+
+from evermind._config import Config
+from evermind._core import acquire as acquiring
+from evermind._core.core import Core
+from evermind._errors import LockNotFound, not_understood
+from evermind._http.attempt import numbers
+from evermind._http.request import Request
+from evermind._http.transport import Transport
+from evermind._options import Terms, check_uuid, full_key, whole
+from evermind._records import Holder, Lease, LockInfo
+from evermind._time import Duration, deadline, millis, now
+
+
+async def acquire(core: Core, terms: Terms) -> Lease:
+    """Acquire a lock for one lease."""
+    uuid = terms.uuid or core.new_uuid()
+    granted = await acquiring.acquire(core, terms, {"uuid": uuid}, terms.wait, not terms.uuid)
+    return Lease(terms.keys, uuid, granted.token, granted.fence_from, granted.deadline)
+
+
+async def extend(core: Core, key: str, uuid: str, by: Duration) -> float:
+    """Extend a lease, and return its remaining seconds."""
+    body = {**_holder(core, key, uuid), "extendBy": millis("by", by)}
+    attempt = await core.transport.call(Request("/lock/extend", body))
+    (expires_ms,) = numbers(attempt.result, "expiresIn")
+    return max(0.0, deadline(attempt.sent, expires_ms) - now())
+
+
+async def release(core: Core, key: str, uuid: str, after: Duration) -> None:
+    """Release a lock."""
+    body = _holder(core, key, uuid)
+    if after_ms := millis("after", after, 0):
+        body["after"] = after_ms
+    await core.transport.call(Request("/lock/release", body))
+
+
+async def force_release(core: Core, key: str, fencing_token: int, reason: str | None) -> None:
+    """Release the grant of another client."""
+    token = whole("fencing_token", fencing_token, 2**53)
+    query = urlencode({"key": full_key(core.prefix, key), "fencingToken": token})
+    body = {"reason": reason} if reason else None
+    await core.transport.call(Request(f"/v1/locks?{query}", body, "DELETE"))
+
+
+async def get(core: Core, key: str) -> LockInfo | None:
+    """Read a lock."""
+    query = urlencode({"key": full_key(core.prefix, key)})
+    try:
+        lock = (await core.transport.call(Request(f"/v1/locks?{query}", method="GET"))).result
+    except LockNotFound:
+        return None
+    return LockInfo(
+        *_holder_fields(lock),
+        key=core.prefix + key,
+        waiting=lock.get("waiting", 0),
+        shared=lock.get("mode") == "shared",
+        limit=lock.get("limit"),
+        holders=tuple(Holder(*_holder_fields(each)) for each in holders(lock)),
+    )
+
+
+def holders(lock: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the holders in a read. In the lock delay of an expired lease there is none."""
+    return [] if "delay" in lock else lock.get("holders", [lock])
+
+
+async def create_api_key(
+    config: Config, licence_key: str, name: str | None, permissions: Iterable[str] | None
+) -> str:
+    """Create an API key, with a request that is never applied twice."""
+    if isinstance(permissions, str):
+        raise TypeError("permissions must be a list of names, not a str")
+    allowed = None if permissions is None else list(permissions)
+    body = {"licenceKey": licence_key, "name": name, "permissions": allowed}
+    transport = Transport(config, None)
+    try:
+        api_key = (await transport.call(Request("/api-key", body, once=True))).result.get("apiKey")
+    finally:
+        await transport.close()
+    if not isinstance(api_key, str):
+        raise not_understood()
+    return api_key
+
+
+def _holder(core: Core, key: str, uuid: str) -> dict[str, Any]:
+    return {"key": full_key(core.prefix, key), "uuid": check_uuid(uuid)}
+
+
+def _holder_fields(holder: dict[str, Any]) -> tuple[int, float, Any, Any, bool]:
+    token, expires_ms = numbers(holder, "fencingToken", "expiresIn")
+    is_released = holder.get("released", False)
+    return token, expires_ms / 1000, holder.get("owner"), holder.get("metadata"), is_released

@@ -1,0 +1,145 @@
+"""Events by long polling, which also works through proxies that buffer responses."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+from urllib.parse import urlencode
+
+from evermind._core.core import Core
+from evermind._core.plain import holders
+from evermind._errors import EvermindError, not_understood
+from evermind._http.request import Request
+from evermind._options import full_key
+from evermind._records import Event, Leader
+
+# The duration of a poll, and the time for its response after that. Only a response shows that a
+# node is alive, so both are short: two silent attempts fit into the default lease.
+_POLL_MS = 3000
+_POLL_GRACE = 1.5
+
+
+class Watcher:
+    """The position of one stream of events."""
+
+    def __init__(
+        self,
+        client_prefix: str,
+        key: str | None,
+        prefix: str = "",
+        types: Iterable[str] = (),
+        snapshot: bool = True,
+        after: str | None = None,
+    ) -> None:
+        if key is not None and prefix:
+            raise ValueError("pass either key or prefix")
+        if isinstance(types, str):
+            raise TypeError("types must be a list of names, not a str")
+        if key is None:
+            self._locks = {"prefix": client_prefix + prefix}
+        else:
+            self._locks = {"key": full_key(client_prefix, key)}
+        names = ",".join(types)
+        self._filter = {**self._locks, "types": names} if names else self._locks
+        self._has_snapshot = snapshot
+        self._cursor = after
+        self._listed: dict[str, list[int]] = {}
+        """The fencing tokens in the last snapshot, by key."""
+
+    async def next_events(self, core: Core) -> list[Event]:
+        """Return the next events, possibly none."""
+        events = []
+        if self._cursor is not None:
+            query = {**self._filter, "after": self._cursor, "wait": _POLL_MS}
+            page = await _read(core, "/v1/events", query, "cursor_gone")
+            if page is not None:
+                self._cursor = _cursor(page)
+                return [_event(each) for each in page["events"] if self._is_news(each)]
+            events.append({"type": "lagged"})
+        # The cursor comes first, so that no change after `lagged` or the snapshot is missed.
+        cursor = _cursor(await _read(core, "/v1/events", {**self._filter, "wait": 0}))
+        self._listed = {}
+        if self._has_snapshot:
+            events += [*await self._snapshot(core), {"type": "progress", "cursor": cursor}]
+        self._cursor = cursor
+        return [_event(each) for each in events]
+
+    async def _snapshot(self, core: Core) -> list[dict[str, Any]]:
+        locks = []
+        if "key" in self._locks:
+            if lock := await _read(core, "/v1/locks", self._locks, "lock_not_found"):
+                locks.append(lock)
+        else:
+            query = {**self._locks, "limit": 1000}
+            while page := await _read(core, "/v1/locks", query):
+                locks += page["locks"]
+                if not page.get("cursor"):
+                    break
+                query["cursor"] = page["cursor"]
+        events = []
+        for lock in locks:
+            common = {name: lock[name] for name in ("key", "mode", "limit") if name in lock}
+            for holder in holders(lock):
+                self._listed.setdefault(lock["key"], []).append(holder["fencingToken"])
+                events.append({"type": "held", **common, **holder})
+        return events
+
+    def _is_news(self, event: dict[str, Any]) -> bool:
+        """Return `False` for an event that the snapshot, which is newer than the cursor, has."""
+        listed, token = self._listed.get(event.get("key", "")), event.get("fencingToken")
+        if not listed or token is None or token > max(listed):
+            return True
+        return event["type"] != "granted" and token in listed
+
+
+class Leaders:
+    """Turns the events of an election, with snapshots, into changes of its leader."""
+
+    _newest = 0
+    _has_leader: bool | None = None
+    _is_listed = False
+
+    def changes(self, event: Event) -> Iterator[Leader | None]:
+        """Yield the new leader, or `None` for a vacancy, if the event changes that."""
+        token = event.fencing_token or 0
+        if event.type == "lagged":
+            self._is_listed = False
+        elif event.type == "granted" or (event.type == "held" and not event.data.get("released")):
+            self._is_listed = True
+            if token > self._newest:
+                self._newest, self._has_leader = token, True
+                yield Leader(token, event.owner)
+        elif self._has_leader is not False:
+            has_ended = event.type in ("released", "expired", "force_released")
+            is_empty = event.type == "progress" and not self._is_listed
+            if is_empty or (has_ended and token == self._newest):
+                self._has_leader = False
+                yield None
+
+
+async def _read(
+    core: Core, path: str, query: dict[str, Any], absent: str | None = None
+) -> dict[str, Any] | None:
+    """Repeat a read until it succeeds. Return `None` after the error code `absent`."""
+
+    async def attempt() -> dict[str, Any] | None:
+        request = Request(f"{path}?{urlencode(query)}", method="GET", hedge=1)
+        if "after" in query:
+            request.window, request.grace = _POLL_MS / 1000, _POLL_GRACE
+        try:
+            return (await core.transport.call(request)).result
+        except EvermindError as error:
+            if error.code == absent:
+                return None
+            raise
+
+    return await core.persist(attempt)
+
+
+def _cursor(page: dict[str, Any] | None) -> str:
+    if not page or not isinstance(page.get("events"), list) or not page.get("cursor"):
+        raise not_understood()
+    return str(page["cursor"])
+
+
+def _event(data: dict[str, Any]) -> Event:
+    get = data.get
+    return Event(data["type"], get("key"), get("fencingToken"), get("owner"), get("cursor"), data)

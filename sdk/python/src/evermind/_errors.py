@@ -1,0 +1,123 @@
+"""The errors of the client."""
+
+from collections.abc import Mapping
+from typing import Any
+
+
+class EvermindError(Exception):
+    """The base class of the client's errors. Codes without a subclass raise it directly."""
+
+    def __init__(
+        self,
+        message: str,
+        code: str = "",
+        status: int | None = None,
+        body: Mapping[str, Any] | None = None,
+        retry_after: float | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.code = code
+        """The API's error code, such as `lock_held`, or the client's, such as `unreachable`."""
+        self.status = status
+        """The HTTP status, or `None` if there was no response."""
+        self.body = body or {}
+        """The API's error object. After a refusal, `holder` describes the lock's holder."""
+        self.request_id: str | None = self.body.get("requestId")
+        """The id of the request in the server's logs."""
+        self.retry_after = retry_after
+        """The delay before a retry that the server requested, in seconds."""
+
+
+class LockNotAcquired(EvermindError, TimeoutError):
+    """The lock was still held after the wait (`lock_held`), or the waiter was `evicted`."""
+
+
+class LockLost(EvermindError):
+    """A lock or session is or may be lost. Recent work may have overlapped with another holder."""
+
+
+class NotOwner(EvermindError):
+    """Another uuid holds the lock."""
+
+
+class LockNotFound(EvermindError):
+    """The lock is free: it was never acquired, was released, or has expired."""
+
+
+class Unauthorized(EvermindError):
+    """The API key is unknown, expired or deleted."""
+
+
+class QuotaExceeded(EvermindError):
+    """The licence's quota is used up."""
+
+
+class LicenceInactive(EvermindError):
+    """The licence is unknown, expired or revoked."""
+
+
+class RateLimited(EvermindError):
+    """There are too many requests, waits or locks. See `retry_after`."""
+
+
+class Unavailable(EvermindError):
+    """No node served the call within 30 s. An unanswered request may have taken effect."""
+
+
+class OutcomeUnknown(EvermindError):
+    """The request may or may not have taken effect."""
+
+
+class InvalidRequest(EvermindError, ValueError):
+    """A retry cannot succeed: the server rejected an argument, or the call is `reentrant`."""
+
+
+class ClientClosed(EvermindError):
+    """The client was closed before or during the call."""
+
+
+NOTHING_DONE = ("no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster")
+
+_CODES: dict[type[EvermindError], tuple[str, ...]] = {
+    LockNotAcquired: ("lock_held", "evicted"),
+    LockLost: ("lock_lost", "grant_ended", "force_released", "session_not_found"),
+    NotOwner: ("not_owner",),
+    LockNotFound: ("lock_not_found",),
+    Unauthorized: ("unauthorized", "http_401"),
+    QuotaExceeded: ("quota_exceeded",),
+    LicenceInactive: ("licence_inactive",),
+    RateLimited: ("rate_limited", "limit_reached", "http_429"),
+    Unavailable: NOTHING_DONE,
+    OutcomeUnknown: ("outcome_unknown", "http_504"),
+    InvalidRequest: (
+        "invalid_request",
+        "body_too_large",
+        "unsupported_media_type",
+        "idempotency_mismatch",
+    ),
+}
+_CLASSES = {code: kind for kind, codes in _CODES.items() for code in codes}
+
+GRANT_ENDED = (LockLost, NotOwner, LockNotFound)
+"""The errors with which the cluster reports that a grant has ended."""
+
+
+def class_of(code: str) -> type[EvermindError]:
+    """Return the class for a code. A proxy's response has the code `http_STATUS`."""
+    return _CLASSES.get(code) or (Unavailable if code.startswith("http_5") else EvermindError)
+
+
+def is_unsure(error: EvermindError) -> bool:
+    """Return `True` if the call may have taken effect, through its last or an earlier attempt."""
+    status = error.status or 0
+    return not 400 <= status < 500 or status in (408, 421, 429)
+
+
+def closed() -> ClientClosed:
+    """Create the error of a call on a closed client."""
+    return ClientClosed("the client is closed", "client_closed")
+
+
+def not_understood() -> EvermindError:
+    """Create the error for a successful response that lacks the expected fields."""
+    return EvermindError("the response is not from an Evermind node", "not_understood")

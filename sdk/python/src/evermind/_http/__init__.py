@@ -1,0 +1,1 @@
+"""Requests: connections, batches, retries, failover and deduplication."""

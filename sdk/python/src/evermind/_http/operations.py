@@ -1,0 +1,100 @@
+"""Numbered operations, which take effect once despite retries (docs/clients.md)."""
+
+import os
+
+from evermind._time import now
+
+# The header lists the settled numbers between the open ones, in at most this many ranges.
+_RANGES_MAX = 16
+# The cluster drops a client id after 60 s of inactivity.
+_IDLE_MAX = 30.0
+
+
+class ClientId:
+    """A random id and its sequence numbers."""
+
+    def __init__(self) -> None:
+        self.hex = os.urandom(16).hex()
+        self.open: list[int] = []
+        """The numbers of the unsettled operations, in ascending order."""
+        self.load = 0
+        """The most numbers that the current operations can have open at once."""
+        self.next = 1
+        self.is_known = False
+        self.heard = now()
+
+
+class Operation:
+    """A write with a client id and a sequence number.
+
+    `width` is 2 for a wait that is renewed: its previous number stays open, and holds the position
+    in the queue until the next request has arrived. With `client`, the operation's requests settle
+    an earlier operation of that id.
+    """
+
+    def __init__(self, clients: list[ClientId], width: int, client: ClientId | None) -> None:
+        self._clients = clients
+        self._width = width
+        self._begin(client)
+
+    def _begin(self, client: ClientId | None) -> None:
+        self.client = client or self._choose()
+        self.client.load += self._width
+        self._numbers: list[int] = []
+        self.renew()
+
+    def _choose(self) -> ClientId:
+        index = 0
+        while index < len(self._clients):
+            client = self._clients[index]
+            if not client.load and now() - client.heard > _IDLE_MAX:
+                del self._clients[index]
+            elif client.load + self._width <= _RANGES_MAX:
+                return client
+            else:
+                index += 1
+        self._clients.append(ClientId())
+        return self._clients[-1]
+
+    def renew(self) -> None:
+        """Continue under a new number."""
+        client = self.client
+        if len(self._numbers) == self._width:
+            client.open.remove(self._numbers.pop(0))
+        self._numbers.append(client.next)
+        client.open.append(client.next)
+        client.next += 1
+
+    def header(self) -> str:
+        """Return the value of `Evermind-Operation`."""
+        client = self.client
+        mark = previous = client.open[0]
+        header = f"{self._numbers[-1]}/{mark}"
+        if client.next - mark > len(client.open):
+            ranges = []
+            for number in (*client.open, client.next):
+                if number > previous + 1:
+                    ranges.append(f"{previous + 1}-{number - 1}")
+                previous = number
+            header += ";" + ",".join(ranges[-_RANGES_MAX:])
+        return header if client.is_known else header + ";open"
+
+    def answered(self) -> None:
+        """Record that the cluster has registered the client id."""
+        self.client.is_known = True
+        self.client.heard = now()
+
+    def restart(self) -> None:
+        """Continue under another client id, because the cluster has dropped this one."""
+        # With `open`, the id's other operations could be applied a second time.
+        self.client.is_known = True
+        if self.client in self._clients:
+            self._clients.remove(self.client)
+        self.settle()
+        self._begin(None)
+
+    def settle(self) -> None:
+        """End the operation. Later requests tell the cluster not to apply it any more."""
+        self.client.load -= self._width
+        for number in self._numbers:
+            self.client.open.remove(number)

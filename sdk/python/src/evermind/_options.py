@@ -1,0 +1,149 @@
+"""The options of a lock, and their validation."""
+
+import json
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, TypeAlias, TypedDict
+
+from evermind._config import label
+from evermind._time import Duration, millis, seconds
+
+Keys: TypeAlias = str | Iterable[str]
+"""One key, or up to 64 keys that are granted together. Duplicates are ignored."""
+
+_KEY_MAX = 512
+_KEYS_MAX = 64
+_PERMITS_MAX = 1_000_000
+_METADATA_MAX = 1024
+_WAIT_DEFAULT = 5.0
+
+
+class LockOptions(TypedDict, total=False):
+    """The keyword arguments of `Client.lock`, `Client.acquire` and `Session.lock`.
+
+    Times are seconds or a `timedelta`. `None` selects the default. A wrong value raises
+    `TypeError` or `ValueError` at once.
+    """
+
+    lease: Duration | None
+    """The time for which others wait if this process dies: 1 ms to 24 h. Default: 10 s."""
+    wait: Duration | None
+    """The longest wait for a held lock. 0 does not wait, `math.inf` has no limit. Default: 5 s."""
+    shared: bool
+    """True for a read lock, which other shared holders can hold at the same time."""
+    limit: int | None
+    """Makes the key a semaphore with this many permits: 1 to 1,000,000."""
+    permits: int | None
+    """The number of a semaphore's permits to take. Default: 1."""
+    max_hold: Duration | None
+    """The time after the grant at which the lock is lost despite renewals."""
+    lock_delay: Duration | None
+    """The time for which the lock stays closed if its lease expires: up to 60 s."""
+    fifo: bool
+    """True to guarantee grants in the order of arrival."""
+    owner: str | None
+    """A label that other clients see: 1 to 128 bytes. Default: the client's owner."""
+    metadata: Mapping[str, Any] | None
+    """A JSON object that other clients see: up to 1,024 bytes."""
+    uuid: str | None
+    """The holder's secret id: 1 to 128 visible ASCII characters. Default: a random id.
+
+    A lock that renews itself adds a unique suffix, so there the limit is 95 characters.
+    """
+
+
+_NAMES = frozenset(LockOptions.__annotations__)
+
+
+class Terms:
+    """The validated keys and options of an acquire. `body` has the API's fields."""
+
+    def __init__(self, prefix: str, key: Keys, options: LockOptions, uuid_max: int = 95) -> None:
+        if not _NAMES.issuperset(options):
+            unknown, known = min(options.keys() - _NAMES), ", ".join(sorted(_NAMES))
+            raise TypeError(f"unknown option {unknown!r}: the options are {known}")
+        if isinstance(key, (str, bytes)) or not isinstance(key, Iterable):
+            self.keys: tuple[str, ...] = (full_key(prefix, key),)
+        else:
+            self.keys = tuple(sorted({full_key(prefix, each) for each in key}))
+            if not 1 <= len(self.keys) <= _KEYS_MAX:
+                raise ValueError(f"a lock needs 1 to {_KEYS_MAX} keys, not {len(self.keys)}")
+        body: dict[str, Any] = {"keys": self.keys} if self.keys[1:] else {"key": self.keys[0]}
+        self.body = body
+        wait = options.get("wait")
+        self.has_wait = wait is not None
+        self.wait = _WAIT_DEFAULT if wait is None else seconds("wait", wait)
+        self.uuid = options.get("uuid")
+        if self.uuid is not None:
+            check_uuid(self.uuid, uuid_max)
+        if (lease := options.get("lease")) is not None:
+            body["lease"] = millis("lease", lease)
+        if (max_hold := options.get("max_hold")) is not None:
+            body["maxHold"] = millis("max_hold", max_hold)
+        if (lock_delay := options.get("lock_delay")) is not None:
+            body["lockDelay"] = millis("lock_delay", lock_delay, 0, 60)
+        if options.get("shared"):
+            body["mode"] = "shared"
+        if options.get("fifo"):
+            body["fifo"] = True
+        if (limit := options.get("limit")) is not None:
+            body["limit"] = whole("limit", limit, _PERMITS_MAX)
+        if (permits := options.get("permits")) is not None:
+            if limit is None:
+                raise ValueError("permits needs limit, the size of the semaphore")
+            body["permits"] = whole("permits", permits, limit)
+        if ("mode" in body) + ("limit" in body) + ("keys" in body) > 1:
+            raise ValueError("shared, limit and several keys exclude each other")
+        body.update(labels(options.get("owner"), options.get("metadata")))
+
+
+def full_key(prefix: str, key: Any) -> str:
+    """Validate a key, and return it with the client's prefix."""
+    return label("a key", key, _KEY_MAX, prefix)
+
+
+def check_uuid(uuid: str, length_max: int = 128) -> str:
+    """Validate a holder's id."""
+    if not isinstance(uuid, str):
+        raise TypeError(f"uuid must be a str, not {type(uuid).__name__}")
+    if len(uuid) > length_max or not re.fullmatch("[!-~]+", uuid):
+        raise ValueError(f"uuid must be 1 to {length_max} visible ASCII characters")
+    return uuid
+
+
+def whole(name: str, value: int, most: int) -> int:
+    """Validate a positive integer."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{name} must be an int, not {value!r}")
+    if not 1 <= value <= most:
+        raise ValueError(f"{name} must be from 1 to {most}, not {value}")
+    return value
+
+
+def labels(owner: str | None, metadata: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Validate an owner and metadata, and return a copy of them as the API's fields."""
+    fields: dict[str, Any] = {}
+    if owner is not None:
+        fields["owner"] = label("owner", owner)
+    if metadata is not None:
+        if not isinstance(metadata, Mapping):
+            raise TypeError(f"metadata must be a mapping, not {type(metadata).__name__}")
+        text = json.dumps({**metadata}, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+        if len(text.encode()) > _METADATA_MAX:
+            raise ValueError(f"metadata must be at most {_METADATA_MAX} bytes as JSON")
+        fields["metadata"] = json.loads(text)
+    return fields
+
+
+def session_body(
+    ttl: Duration, owner: str | None, metadata: Mapping[str, Any] | None
+) -> dict[str, Any]:
+    """Validate the options of a session."""
+    return {"ttl": millis("ttl", ttl, 1), **labels(owner, metadata)}
+
+
+def session_terms(prefix: str, key: Keys, options: LockOptions) -> Terms:
+    """Validate the options of a session's lock."""
+    if options.get("lease") is not None:
+        raise TypeError("a session's lock has no lease: set the session's ttl, or max_hold")
+    return Terms(prefix, key, options)

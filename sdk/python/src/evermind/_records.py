@@ -1,0 +1,105 @@
+"""The values that calls return."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from evermind._time import now
+
+
+class Lease:
+    """A grant of a lock, with its fencing token and its deadline."""
+
+    def __init__(
+        self, keys: tuple[str, ...], uuid: str, fencing_token: int, fence_from: int, deadline: float
+    ) -> None:
+        """@private"""  # noqa: D415
+        self.key: str = keys[0]
+        """The lock's key, with the client's prefix. With several keys, the first."""
+        self.keys = keys
+        """All keys of the grant, with the client's prefix."""
+        self.uuid = uuid
+        """The holder's id. Keep it secret: it authorizes extending and releasing the lock."""
+        self.fencing_token = fencing_token
+        """A number above the token of every earlier grant. Send it with each write.
+
+        The resource should reject tokens below the highest `fence_from` that it has seen. That
+        stops a paused process whose lease has expired.
+        """
+        self.fence_from = fence_from
+        """The lowest fencing token that the resource should still accept.
+
+        It is `fencing_token` for an exclusive lock, the first reader's token for a shared lock,
+        and 0 for a semaphore.
+        """
+        self._deadline = deadline
+
+    def remaining(self) -> float:
+        """Return the seconds for which the lock is certain to be held, or 0. Needs no network."""
+        return max(0.0, self._deadline - now())
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.key!r} fencing_token={self.fencing_token}>"
+
+
+@dataclass(frozen=True)
+class Holder:
+    """A holder of a lock, as other clients see it."""
+
+    fencing_token: int
+    """The token of the holder's grant."""
+    expires_in: float
+    """The remaining lease in seconds."""
+    owner: str | None
+    """The holder's label."""
+    metadata: Mapping[str, Any] | None
+    """The metadata of the holder's acquire."""
+    released: bool
+    """True if the holder has released the lock with `after`, which has not passed yet."""
+
+
+@dataclass(frozen=True)
+class LockInfo(Holder):
+    """The state of a lock that is held. The inherited fields describe its oldest holder."""
+
+    key: str
+    """The lock's key, with the client's prefix."""
+    waiting: int
+    """The length of the lock's queue."""
+    shared: bool
+    """True for a shared lock."""
+    limit: int | None
+    """The number of permits, if the key is a semaphore."""
+    holders: tuple[Holder, ...]
+    """The 100 oldest holders. Empty if only the `lock_delay` of an expired lease is left."""
+
+
+@dataclass(frozen=True)
+class Leader:
+    """The leader of an election."""
+
+    fencing_token: int
+    """A number above the token of every earlier leader."""
+    value: str | None
+    """The value of the leader's campaign."""
+
+
+@dataclass(frozen=True)
+class Event:
+    """A change of a lock, or a marker in the stream of changes."""
+
+    type: str
+    """`granted`, `released`, `expired`, `force_released`, `queued` or another type of the API.
+
+    A snapshot consists of `held` events and one `progress`. `lagged` marks a gap in the stream.
+    """
+    key: str | None
+    """The lock's key, with the client's prefix."""
+    fencing_token: int | None
+    """The token of the grant that the event is about."""
+    owner: str | None
+    """The label of the holder or waiter."""
+    cursor: str | None
+    """The event's position. Pass it as `after` to resume."""
+    data: Mapping[str, Any] = field(repr=False)
+    """The whole event as the API sent it, with times in milliseconds."""

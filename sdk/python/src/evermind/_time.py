@@ -1,0 +1,46 @@
+"""Durations, and the clock for deadlines. All times are in seconds."""
+
+import math
+import sys
+import time
+from datetime import timedelta
+from functools import partial
+from typing import TypeAlias
+
+Duration: TypeAlias = float | timedelta
+"""A number of seconds, or a `timedelta`."""
+
+DAY = 86_400.0
+# The clocks of two machines are assumed to drift apart by at most 1 % (docs/time.md).
+_DRIFT = 0.01
+
+# A lease expires while the machine sleeps, so the clock has to count that time. `time.monotonic`
+# does so only on Windows.
+if sys.platform == "linux":
+    now = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+elif sys.platform == "win32":
+    now = time.monotonic
+else:
+    now = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+
+
+def deadline(sent: float, span_ms: float) -> float:
+    """Return the time until which a lease is safe, if its request was sent at `sent`."""
+    return sent + span_ms / 1000 * (1 - _DRIFT)
+
+
+def seconds(name: str, value: Duration, least: float = 0, most: float = math.inf) -> float:
+    """Validate the argument `name`, and return it in seconds."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    elif isinstance(value, bool) or not isinstance(value, (int, float)):
+        hint = "; math.inf has no limit" if most == math.inf else ""
+        raise TypeError(f"{name} must be seconds or a timedelta, not {value!r}{hint}")
+    if not least <= value <= most:
+        raise ValueError(f"{name} must be from {least:g} to {most:g} seconds, not {value:g}")
+    return value
+
+
+def millis(name: str, value: Duration, least: float = 0.001, most: float = DAY) -> int:
+    """Validate the argument `name`, and return it in whole milliseconds."""
+    return round(seconds(name, value, least, most) * 1000)

@@ -1,0 +1,206 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from evermind._config import CaFile, ClientConfig, Config, Endpoints
+from evermind._core import leased, plain
+from evermind._core.core import Core
+from evermind._core.session import KeptSession
+from evermind._core.watcher import Leaders, Watcher
+from evermind._errors import closed
+from evermind._options import Keys, LockOptions, Terms, session_body
+from evermind._records import Event, Leader, Lease, LockInfo
+from evermind._time import Duration
+from evermind.aio._lock import Lock
+from evermind.aio._session import Session
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Client:
+    """A client of one Evermind cluster, for asyncio. As a context manager, it closes at the end.
+
+    It has the arguments of `evermind.Client`, and works on one event loop at a time. Renewals run
+    on that loop, so code that blocks it for two thirds of a lease can lose the lock. Calls are
+    retried for 30 s on all endpoints, take effect once, and then raise an `EvermindError`. All
+    times are seconds or a `timedelta`.
+    """
+
+    def __init__(
+        self,
+        endpoints: Endpoints = None,
+        *,
+        api_key: str | None = None,
+        ca_file: CaFile = None,
+        prefix: str = "",
+        owner: str | None = None,
+    ) -> None:
+        self._config = ClientConfig(endpoints, ca_file, api_key, prefix, owner)
+        self._prefix = prefix
+        self._current: Core | None = None
+        self._is_closed = False
+
+    def lock(self, key: Keys, **options: Unpack[LockOptions]) -> Lock:
+        """Create a lock that renews itself while it is held. Sends nothing yet.
+
+        Args:
+            key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
+                granted together or not at all.
+            **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other
+                `evermind.LockOptions`.
+        """
+        return Lock(self._core, leased.take, Terms(self._prefix, key, options))
+
+    def campaign(
+        self, name: str, *, value: str | None = None, lease: Duration | None = None
+    ) -> Lock:
+        """Create a candidate: a lock whose holder leads, and whose wait outlasts any outage.
+
+        Args:
+            name: The election's key.
+            value: Shown to observers, such as an address: 1 to 128 bytes. Default: the owner.
+            lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
+        """
+        terms = Terms(self._prefix, name, {"owner": value, "lease": lease, "wait": math.inf})
+        return Lock(self._core, leased.campaign, terms)
+
+    async def session(
+        self,
+        ttl: Duration = 15,
+        *,
+        owner: str | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Session:
+        """Open a session, and keep it alive until it is closed.
+
+        Args:
+            ttl: The time after which it expires without a keep-alive: 1 s to 24 h.
+            owner: The default label of its locks. Default: the client's owner.
+            metadata: The default metadata of its locks.
+        """
+        body = session_body(ttl, owner, metadata)
+        return Session(self._core, await KeptSession.open(self._core(), body))
+
+    def events(
+        self,
+        key: str | None = None,
+        *,
+        prefix: str = "",
+        types: Iterable[str] = (),
+        snapshot: bool = False,
+        after: str | None = None,
+    ) -> AsyncGenerator[Event, None]:
+        """Yield the changes of locks in order, from the first `anext` on. Outlasts any outage.
+
+        An event of the type `lagged` marks a gap. No change after it is missed.
+
+        Args:
+            key: Watch only this lock.
+            prefix: Watch only the locks whose keys start with this.
+            types: Yield only these types. Default: all except `extended` and `session_ended`.
+            snapshot: Begin with a `held` event for each holder and one `progress`, also after
+                `lagged`.
+            after: Resume after the `cursor` of an earlier event.
+        """
+        return self._watch(Watcher(self._prefix, key, prefix, types, snapshot, after))
+
+    def observe(self, name: str) -> AsyncGenerator[Leader | None, None]:
+        """Yield an election's leader and then each change, with `None` while there is no leader."""
+        leaders = Leaders()
+        events = self.events(name, snapshot=True)
+        return (leader async for event in events for leader in leaders.changes(event))
+
+    async def acquire(self, key: Keys, **options: Unpack[LockOptions]) -> Lease:
+        """Acquire a lock for one lease, which is not renewed. See `lock` for the arguments.
+
+        Raises:
+            LockNotAcquired: The lock is still held after the wait.
+        """
+        return await plain.acquire(self._core(), Terms(self._prefix, key, options, uuid_max=128))
+
+    async def extend(self, key: str, uuid: str, by: Duration) -> float:
+        """Add `by` to a lease, up to 24 h. Return the seconds for which it is certain to last.
+
+        Raises:
+            LockNotFound: The lock is free.
+            NotOwner: Another uuid holds the lock.
+        """
+        return await plain.extend(self._core(), key, uuid, by)
+
+    async def release(self, key: str, uuid: str, *, after: Duration = 0) -> None:
+        """Release a lock. It stays closed for `after`, but not beyond its lease.
+
+        Raises:
+            LockNotFound: The lock is free.
+            NotOwner: Another uuid holds the lock.
+        """
+        await plain.release(self._core(), key, uuid, after)
+
+    async def get(self, key: str) -> LockInfo | None:
+        """Return the state of a lock, or `None` if it is free. The read is linearizable."""
+        return await plain.get(self._core(), key)
+
+    async def force_release(
+        self, key: str, fencing_token: int, *, reason: str | None = None
+    ) -> None:
+        """Release the grant with this token, never a later grant. Needs the permission `force`.
+
+        The holder learns of it only at its next renewal.
+
+        Raises:
+            LockNotFound: The lock is free.
+        """
+        await plain.force_release(self._core(), key, fencing_token, reason)
+
+    async def aclose(self) -> None:
+        """Fail all calls, release all renewed locks and sessions, and end all tasks.
+
+        Every lock is reported as lost first. A block gets 2 s to end; after that, its lock and all
+        sessions are left to expire. Takes at most 4 s, and never fails. The end of `asyncio.run`
+        does the same, but leaves the client usable on another loop.
+        """
+        self._is_closed = True
+        core = self._current
+        if core and not core.is_inherited and core.loop is asyncio.get_running_loop():
+            await core.close()
+
+    async def __aenter__(self) -> Client:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def _core(self) -> Core:
+        if self._is_closed:
+            raise closed()
+        core = self._current
+        if not core or core.is_inherited or core.loop.is_closed() or core.transport.is_closed:
+            core = self._current = Core(self._config)
+        elif core.loop is not asyncio.get_running_loop():
+            raise RuntimeError("the client is in use on another event loop: create one for each")
+        return core
+
+    async def _watch(self, watcher: Watcher) -> AsyncGenerator[Event, None]:
+        while True:
+            for event in await watcher.next_events(self._core()):
+                # Raises if the client was closed meanwhile.
+                self._core()
+                yield event
+
+
+async def create_api_key(
+    licence_key: str,
+    endpoints: Endpoints = None,
+    *,
+    ca_file: CaFile = None,
+    name: str | None = None,
+    permissions: Iterable[str] | None = None,
+) -> str:
+    """Create an API key, and return its secret. See `evermind.create_api_key`."""
+    return await plain.create_api_key(Config(endpoints, ca_file), licence_key, name, permissions)

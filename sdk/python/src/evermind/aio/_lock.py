@@ -1,0 +1,180 @@
+"""The lock for asyncio."""
+
+import asyncio
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Coroutine
+from typing import Any, ParamSpec, TypeVar
+
+from evermind._core.core import Core
+from evermind._core.grant import Grant
+from evermind._core.holds import Holds, Take, refuse_reentry, wait_of
+from evermind._errors import LockLost, LockNotAcquired
+from evermind._options import Terms
+from evermind._records import Lease
+from evermind._time import Duration, millis
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class HeldLock(Lease):
+    """A lock that is held, and renewed on the event loop until it is released or lost."""
+
+    def __init__(self, grant: Grant, block: "asyncio.Task[Any] | None") -> None:
+        """@private"""  # noqa: D415
+        super().__init__(grant.keys, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
+        self.lost: asyncio.Event = asyncio.Event()
+        """An event that is set when the lock may be lost. Work must stop then.
+
+        It is set at the deadline without any network, when the cluster reports that the grant has
+        ended, and when the client is closed.
+        """
+        self._grant = grant
+        self._block = block
+        self._has_cancelled = False
+        if sys.version_info >= (3, 11):
+            self._cancelling = block.cancelling() if block else 0
+        grant.on_lost = self._report
+
+    def remaining(self) -> float:
+        """Return the seconds for which the lock is certain to be held, or 0. Needs no network."""
+        return self._grant.remaining()
+
+    def check(self) -> None:
+        """Raise `LockLost` unless the lock is still held, for example after blocking code."""
+        if not self._grant.remaining():
+            raise self._grant.loss()
+
+    async def release(self, after: Duration = 0) -> None:
+        """Release the lock, from any task. A second call sends nothing.
+
+        Takes at most 2 s. If no node confirms the release, the lock expires with its lease.
+
+        Args:
+            after: The time for which the lock stays closed to everyone, so that a short job does
+                not run twice. It ends early with the remaining lease. The call does not wait.
+
+        Raises:
+            LockLost: The lock was lost before its release.
+        """
+        after_ms = millis("after", after, 0)
+        if self._grant.core.is_inherited:
+            raise self._grant.loss()
+        if not self._has_cancelled:
+            self._block = None
+        await self._grant.release(after_ms)
+
+    def _report(self, _: LockLost) -> None:
+        self.lost.set()
+        if self._block is asyncio.current_task():
+            # Cancelling the running task would hit an `await` that may lie beyond the block.
+            self._grant.core.loop.call_soon(self._cancel_block)
+        else:
+            self._cancel_block()
+
+    def _cancel_block(self) -> None:
+        if self._block:
+            self._has_cancelled = self._block.cancel()
+
+    def _leave_block(self) -> bool:
+        """Return `True` if only the loss of the lock has cancelled the block."""
+        block, self._block = self._block, None
+        if not (block and self._has_cancelled):
+            return False
+        if sys.version_info >= (3, 11):
+            return block.uncancel() <= self._cancelling
+        return True
+
+
+class Lock:
+    """A lock with its options: a context manager, a decorator, or `acquire` and `release`.
+
+    `async with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. If
+    the lock is lost, the block is cancelled, as with `asyncio.timeout`, and raises `LockLost`,
+    unless it has raised an exception of its own. A cancelled acquire leaves the queue.
+
+    Tasks may share the object: each acquires a grant of its own. The lock is not re-entrant, so an
+    acquire within its own block, or in a task that the block has started, raises `InvalidRequest`
+    instead of waiting.
+    """
+
+    def __init__(self, core: Callable[[], Core], take: Take, terms: Terms) -> None:
+        """@private"""  # noqa: D415
+        self._core = core
+        self._take = take
+        self._terms = terms
+        self._holds: Holds[HeldLock] = Holds()
+
+    @property
+    def held(self) -> HeldLock:
+        """The calling task's grant. Raises `RuntimeError` if the task has none."""
+        return self._holds.newest(asyncio.current_task())
+
+    def acquire(
+        self, blocking: bool = True, timeout: Duration | None = None
+    ) -> Coroutine[Any, Any, bool]:
+        """Acquire the lock. The result is `False` if it is still held by others after the wait.
+
+        A loss does not cancel the task: watch `held.lost`.
+
+        Args:
+            blocking: `False` does not wait.
+            timeout: The longest wait. Default: the option `wait` if it was given, else no limit.
+
+        Raises:
+            EvermindError: The cluster refused the call, or was unavailable for 30 s.
+        """
+        # The grant belongs to the caller, even if `wait_for` runs the coroutine in another task.
+        return self._try(asyncio.current_task(), wait_of(self._terms, blocking, timeout))
+
+    def release(self, after: Duration = 0) -> Coroutine[Any, Any, None]:
+        """Release the calling task's grant, as `HeldLock.release` does."""
+        return self.held.release(after)
+
+    async def __aenter__(self) -> HeldLock:
+        return await self._acquire(asyncio.current_task(), self._terms.wait, in_block=True)
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        held = self._holds.leave_block(asyncio.current_task())
+        was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
+        try:
+            await held.release()
+        except LockLost:
+            if kind is None or was_cancelled_by_loss:
+                raise
+
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, T]]
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Decorate a coroutine function, so that each call runs in `async with self`."""
+        if not inspect.iscoroutinefunction(function):
+            raise TypeError("this lock decorates `async def` functions: use evermind.Client")
+
+        @functools.wraps(function)
+        async def locked(*args: P.args, **kwargs: P.kwargs) -> T:
+            async with self:
+                result: T = await function(*args, **kwargs)
+            return result
+
+        return locked
+
+    async def _try(self, caller: "asyncio.Task[Any] | None", wait: float) -> bool:
+        try:
+            await self._acquire(caller, wait, in_block=False)
+        except LockNotAcquired as error:
+            if error.code == "evicted":
+                raise
+            return False
+        return True
+
+    async def _acquire(
+        self, caller: "asyncio.Task[Any] | None", wait: float, in_block: bool
+    ) -> HeldLock:
+        core = self._core()
+        refuse_reentry(core, self._terms)
+        grant = await self._take(core, self._terms, wait, in_block)
+        held = HeldLock(grant, caller if in_block else None)
+        self._holds.add(caller, in_block, grant, held)
+        return held

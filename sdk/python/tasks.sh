@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Usage: tasks.sh lint | test | nightly | docs | driver | counter
+# Needs Python 3.10 or later, with pip 22.3 or later.
+# The tests take the server from EVERMIND_BIN, or else from PATH.
+set -euo pipefail
+cd "$(dirname "$0")"
+# Without cached bytecode, every process of the tests would compile its modules again.
+unset PYTHONDONTWRITEBYTECODE
+
+# environment DIRECTORY PYTHON PIP_ARGUMENT...: installs this package, unless nothing has changed.
+environment() {
+  local directory=$1 python=$2 stamp
+  shift 2
+  stamp=$({ echo "$PWD $*"; cat pyproject.toml requirements-dev.txt; } | cksum)
+  [[ $stamp == "$(cat "$directory/stamp" 2>/dev/null)" ]] && return
+  [[ -x $directory/bin/python ]] || "$python" -m venv --without-pip "$directory"
+  python3 -m pip --python "$directory/bin/python" --disable-pip-version-check \
+    install --quiet --no-compile -e . "$@" >&2
+  echo "$stamp" >"$directory/stamp"
+}
+
+tools() { environment .venv python3 -r requirements-dev.txt; }
+
+# Prints the command of a conformance driver.
+driver() {
+  environment .venv-driver python3
+  # The drivers start concurrently, so each would compile the modules.
+  .venv-driver/bin/python -c 'import evermind.aio'
+  printf '%s\n' "$PWD/.venv-driver/bin/python" "$PWD/conformance/$1"
+}
+
+case ${1:-} in
+  lint)
+    tools
+    .venv/bin/ruff format --quiet --diff
+    .venv/bin/ruff check --quiet
+    .venv/bin/mypy
+    ;;
+  test)
+    tools
+    .venv/bin/pytest --quiet "${@:2}"
+    ;;
+  docs)
+    tools
+    .venv/bin/pdoc --docformat google --output-directory build/docs \
+      evermind evermind.aio evermind.testing
+    ;;
+  driver) driver driver.py ;;
+  *)
+    echo "usage: $0 lint | test | nightly | docs | driver | counter" >&2
+    exit 2
+    ;;
+esac
