@@ -1,0 +1,72 @@
+package evermind
+
+import (
+	"context"
+	"iter"
+	"slices"
+)
+
+// Leader is the leader of an election. The zero value means that there is none.
+type Leader struct {
+	// Token is the leader's fencing token, which is higher than the token of every earlier leader.
+	Token int64
+	// Value is the value that the leader passed to [Client.Campaign].
+	Value string
+}
+
+// Campaign waits until this candidate leads the election name, and returns the leader's lock. Lead
+// while [Lock.Context] is not done, and resign with [Lock.Unlock]. Observers see value, such as an
+// address, of up to 128 bytes; the default is [Config.Owner].
+//
+// Campaign outlasts outages of any length. It fails if ctx is done, the client is closed, the
+// candidate is evicted, or no retry can succeed. [WithLease] sets the time after which another
+// candidate takes over from a failed leader.
+func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
+	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever)})
+	err = c.persist(ctx, func() (err error) {
+		lock, err = c.Lock(ctx, name, options...)
+		return err
+	})
+	return lock, err
+}
+
+// Observe yields the leader of the election name, and then each change. It yields the zero [Leader]
+// while there is none, and never an older leader after a newer one. It ends like [Client.Watch].
+func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		if _, err := c.qualify(name); err != nil { // An empty key would watch all locks.
+			yield(Leader{}, err)
+			return
+		}
+		var newest int64
+		var listed, vacant bool
+		for event, err := range c.Watch(ctx, WatchOptions{Key: name, Snapshot: true}) {
+			if err != nil {
+				yield(Leader{}, err)
+				return
+			}
+			ended := false
+			switch event.Type {
+			case EventLagged:
+				listed = false
+			case EventHeld, EventGranted:
+				listed = listed || !event.Released
+				if !event.Released && event.Token > newest {
+					newest, vacant = event.Token, false
+					if !yield(Leader{Token: event.Token, Value: event.Owner}, nil) {
+						return
+					}
+				}
+			case EventProgress:
+				ended = !listed
+			case EventReleased, EventExpired, EventForceReleased:
+				ended = event.Token == newest
+			}
+			if ended && !vacant {
+				if vacant = true; !yield(Leader{}, nil) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package evermindtest
+
+import "os/exec"
+
+func stopWithThread(*exec.Cmd) {}

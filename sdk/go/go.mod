@@ -1,0 +1,3 @@
+module evermind.sh/evermind
+
+go 1.23

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"evermind.sh/evermind"
+)
+
+type command struct {
+	ID, Op, Of, Until, Inside, Session    string
+	APIKey, LicenceKey                    string
+	Key, Prefix, UUID, Mode, Value, After string
+	Endpoints, Keys                       []string
+	Lease, MaxHold, By, TTL               float64
+	Wait                                  any
+	Limit                                 int
+	Fail, Snapshot                        bool
+}
+
+// handle is a lock or a session.
+type handle struct {
+	holding
+	end func(context.Context) error
+}
+
+type holding interface {
+	Context() context.Context
+	Remaining() time.Duration
+}
+
+func (d *driver) handle(id string) *handle {
+	h, _ := d.held.Load(id)
+	return h.(*handle)
+}
+
+func duration(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
+
+func remaining(of interface{ Remaining() time.Duration }) float64 {
+	return float64(of.Remaining()) / float64(time.Millisecond)
+}
+
+func (c *command) terms() (key string, options []evermind.Option) {
+	add := func(present bool, option evermind.Option) {
+		if present {
+			options = append(options, option)
+		}
+	}
+	wait, timed := c.Wait.(float64)
+	add(timed, evermind.WithWait(duration(wait)))
+	add(c.Wait == "forever", evermind.WithWait(evermind.Forever))
+	add(c.Lease != 0, evermind.WithLease(duration(c.Lease)))
+	add(c.MaxHold != 0, evermind.WithMaxHold(duration(c.MaxHold)))
+	add(c.UUID != "", evermind.WithUUID(c.UUID))
+	add(c.Mode == "shared", evermind.WithShared())
+	add(c.Limit != 0, evermind.WithPermits(1, c.Limit))
+	if c.Keys != nil {
+		return c.Keys[0], append(options, evermind.WithKeys(c.Keys[1:]...))
+	}
+	return c.Key, options
+}
+
+// run returns the fields of the result, or nil if it has written the result.
+func (d *driver) run(ctx context.Context, c *command) (result fields, err error) {
+	key, options := c.terms()
+	switch c.Op {
+	case "connect":
+		d.config = evermind.Config{APIKey: c.APIKey, Endpoints: c.Endpoints}
+		d.client, err = evermind.New(d.config)
+		return fields{"batches": true}, err
+	case "acquire":
+		g, err := d.client.Acquire(ctx, key, options...)
+		return fields{"fencingToken": g.Token, "uuid": g.UUID, "remaining": remaining(g)}, err
+	case "extend":
+		g, err := d.client.Extend(ctx, key, c.UUID, duration(c.By))
+		return fields{"remaining": remaining(g)}, err
+	case "release":
+		return fields{}, d.client.Release(ctx, key, c.UUID)
+	case "get":
+		if _, err = d.client.Get(ctx, key); errors.Is(err, evermind.ErrNotFound) {
+			return fields{"held": false}, nil
+		}
+		return fields{"held": true}, err
+	case "lock":
+		do := d.client.Do
+		if c.Session != "" {
+			do = d.handle(c.Session).holding.(*evermind.Session).Do
+		}
+		return nil, d.scoped(c, func(fn routine) error { return do(ctx, key, fn, options...) })
+	case "campaign":
+		return nil, d.scoped(c, func(fn routine) error {
+			lock, err := d.client.Campaign(ctx, key, c.Value, options...)
+			if err != nil {
+				return err
+			}
+			return errors.Join(fn(lock.Context(), lock), lock.Unlock(ctx))
+		})
+	case "session":
+		session, err := d.client.NewSession(ctx, duration(c.TTL))
+		if err != nil {
+			return nil, err
+		}
+		d.held.Store(c.ID, &handle{session, session.Close})
+		d.write(c, "ok", fields{"remaining": remaining(session)})
+		context.AfterFunc(session.Context(), func() { d.write(c, "lost", fields{}) })
+		return nil, nil
+	case "remaining":
+		return fields{"remaining": remaining(d.handle(c.Of))}, nil
+	case "end":
+		return fields{}, d.handle(c.Of).end(ctx)
+	case "watch":
+		selection := evermind.WatchOptions{Key: key, Prefix: c.Prefix, Snapshot: c.Snapshot, After: c.After}
+		for event, err := range d.client.Watch(ctx, selection) {
+			if err != nil {
+				return nil, err
+			}
+			d.write(c, "event", fields{"event": event.Type, "key": event.Key, "fencingToken": event.Token})
+		}
+	case "observe":
+		for leader, err := range d.client.Observe(ctx, key) {
+			if err != nil {
+				return nil, err
+			}
+			if leader.Token == 0 {
+				d.write(c, "leader", fields{"fencingToken": nil, "value": nil})
+			} else {
+				d.write(c, "leader", fields{"fencingToken": leader.Token, "value": leader.Value})
+			}
+		}
+	case "cancel":
+		return fields{}, nil
+	case "createKey":
+		_, err = evermind.CreateAPIKey(ctx, d.config, c.LicenceKey)
+		return fields{}, err
+	case "close":
+		return fields{}, d.client.Close()
+	}
+	return nil, fmt.Errorf("%s is unknown, or ended without an error", c.Op)
+}
+
+type routine = func(context.Context, *evermind.Lock) error
+
+// scoped runs a call whose routine holds a lock until "end" or a loss. It returns the call's error
+// only if the routine never started.
+func (d *driver) scoped(c *command, call func(routine) error) error {
+	var outcome error
+	started, ending, finished := false, make(chan struct{}), make(chan struct{})
+	defer close(finished)
+	outcome = call(func(ctx context.Context, lock *evermind.Lock) error {
+		started = true
+		d.held.Store(c.ID, &handle{lock, func(context.Context) error {
+			close(ending)
+			<-finished
+			return outcome
+		}})
+		d.write(c, "ok", fields{
+			"fencingToken": lock.Token(), "fenceFrom": lock.FenceFrom(),
+			"uuid": lock.UUID(), "remaining": remaining(lock),
+		})
+		select {
+		case <-ending:
+		case <-ctx.Done():
+			if errors.Is(context.Cause(ctx), evermind.ErrLockLost) {
+				d.write(c, "lost", fields{})
+			}
+		}
+		if c.Fail {
+			return errRoutine
+		}
+		return nil
+	})
+	if started {
+		return nil
+	}
+	return outcome
+}

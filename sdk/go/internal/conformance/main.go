@@ -1,0 +1,137 @@
+// Command conformance is the Go client's driver for the conformance suite.
+// tests/conformance/README.md defines its protocol.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"log"
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/clock"
+)
+
+type fields = map[string]any
+
+var errRoutine = errors.New("the routine failed")
+
+// The first match counts, because a loss wraps its cause.
+var classes = []struct {
+	name string
+	err  error
+}{
+	{"routine", errRoutine},
+	{"cancelled", context.Canceled},
+	{"lost", evermind.ErrLockLost},
+	{"unknown_outcome", evermind.ErrOutcomeUnknown},
+	{"not_acquired", evermind.ErrNotAcquired},
+	{"not_owner", evermind.ErrNotOwner},
+	{"not_found", evermind.ErrNotFound},
+	{"auth", evermind.ErrUnauthorized},
+	{"quota", evermind.ErrQuotaExceeded},
+	{"licence", evermind.ErrLicenceInactive},
+	{"rate_limited", evermind.ErrRateLimited},
+	{"unavailable", evermind.ErrUnavailable},
+	{"invalid", evermind.ErrInvalid},
+}
+
+type driver struct {
+	config  evermind.Config
+	client  *evermind.Client
+	running sync.WaitGroup
+	cancels map[string]context.CancelFunc // By command id. Only the main goroutine uses it.
+	held    sync.Map                      // A *handle by command id.
+	output  sync.Mutex
+}
+
+func main() {
+	// With one thread, the commands of a line start together, as in one turn of an event loop.
+	runtime.GOMAXPROCS(1)
+	if file := os.Getenv("FAKETIME_TIMESTAMP_FILE"); file != "" {
+		clock.WallOffset = func() time.Duration { return readOffset(file) }
+	}
+	d := &driver{cancels: map[string]context.CancelFunc{}}
+	lines := bufio.NewScanner(os.Stdin)
+	lines.Buffer(nil, 16<<20)
+	for lines.Scan() {
+		line := lines.Text()
+		if !strings.HasPrefix(line, "[") {
+			line = "[" + line + "]"
+		}
+		var commands []*command
+		if err := json.Unmarshal([]byte(line), &commands); err != nil {
+			log.Fatal(err)
+		}
+		for _, c := range commands {
+			d.start(c)
+		}
+		runtime.Gosched() // A blocking read would keep the thread for a while.
+	}
+	d.running.Wait()
+}
+
+// readOffset reads the file through which the runner controls libfaketime.
+func readOffset(file string) time.Duration {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		log.Fatal(err)
+	}
+	seconds, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		log.Fatal(err)
+	}
+	return time.Duration(seconds) * time.Second
+}
+
+func (d *driver) start(c *command) {
+	ctx := context.Background()
+	if c.Until != "" {
+		ctx = d.handle(c.Until).Context()
+	} else if c.Inside != "" {
+		ctx = d.handle(c.Inside).Context()
+	}
+	ctx, d.cancels[c.ID] = context.WithCancel(ctx)
+	if c.Op == "cancel" {
+		d.cancels[c.Of]()
+	}
+	d.running.Add(1)
+	go func() {
+		defer d.running.Done()
+		if result, err := d.run(ctx, c); err != nil {
+			d.fail(c, err)
+		} else if result != nil {
+			d.write(c, "ok", result)
+		}
+	}()
+}
+
+func (d *driver) fail(c *command, err error) {
+	result := fields{"class": "other", "message": err.Error()}
+	for _, class := range classes {
+		if errors.Is(err, class.err) {
+			result["class"] = class.name
+			break
+		}
+	}
+	if e := (*evermind.Error)(nil); errors.As(err, &e) {
+		result["code"] = e.Code
+	}
+	d.write(c, "error", result)
+}
+
+func (d *driver) write(c *command, kind string, line fields) {
+	line["id"], line["type"] = c.ID, kind
+	d.output.Lock()
+	defer d.output.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}

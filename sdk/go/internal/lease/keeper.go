@@ -1,0 +1,170 @@
+// Package lease renews the lease of a lock or a session, and detects its expiry without a network.
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/tasks"
+)
+
+const (
+	// The longest timer. Timers stop while the machine sleeps, but leases keep running.
+	tick = 200 * time.Millisecond
+	// The delay after a failed renewal.
+	renewAgain = 500 * time.Millisecond
+	// The time in which the cluster must confirm a lease that has expired on the wall clock only.
+	doubtMax = time.Second
+	// The bounds of a renewal's hedge delay. The minimum reaches three nodes within doubtMax.
+	hedgeMin, hedgeMax = 250 * time.Millisecond, time.Second
+)
+
+// Keeper watches one deadline. It has a goroutine only during a renewal.
+type Keeper struct {
+	// Period is the length of the lease.
+	Period time.Duration
+	// Renew renews the lease and returns the new deadline. It is nil if the deadline is fixed.
+	Renew func(ctx context.Context, hedge time.Duration) (clock.Moment, error)
+	// Expired is called at most once, when the deadline has passed.
+	Expired func(cause error)
+	// Tasks runs the renewals.
+	Tasks *tasks.Group
+
+	mu       sync.Mutex
+	deadline clock.Moment
+	timer    *time.Timer
+	stopped  bool
+	renewal  *renewal      // The renewal in progress.
+	failure  error         // The error of the last renewal.
+	againAt  time.Duration // The earliest monotonic time of the next renewal.
+	doubted  time.Duration // The monotonic time at which only the wall clock had passed, or 0.
+}
+
+type renewal struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// Start begins to watch the deadline. If a renewal is already due, Start returns a channel that is
+// closed when the renewal has succeeded or failed. Otherwise it returns nil.
+func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
+	k.mu.Lock()
+	k.deadline = deadline
+	k.mu.Unlock()
+	k.Check()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.renewal == nil {
+		return nil
+	}
+	return k.renewal.done
+}
+
+// Left returns the time until the deadline.
+func (k *Keeper) Left() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.deadline.Left()
+}
+
+// Stop ends the timer and the renewal in progress. It may precede Start.
+func (k *Keeper) Stop() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.stop()
+}
+
+func (k *Keeper) stop() {
+	k.stopped = true
+	if k.timer != nil {
+		k.timer.Stop()
+	}
+	if k.renewal != nil {
+		k.renewal.cancel()
+	}
+}
+
+// Check reports an expiry or starts a renewal if either is due, and schedules the next check.
+func (k *Keeper) Check() {
+	k.mu.Lock()
+	expired := !k.stopped && !k.advance()
+	if expired {
+		k.stop()
+	}
+	failure := k.failure
+	k.mu.Unlock()
+	switch {
+	case !expired:
+	case k.Renew == nil:
+		k.Expired(errors.New("its maximum hold time has passed"))
+	case failure == nil:
+		k.Expired(errors.New("it was not renewed in time"))
+	default:
+		// Not wrapped: the loss must not match the class of the renewal's error.
+		k.Expired(fmt.Errorf("it was not renewed in time: %v", failure))
+	}
+}
+
+// advance returns false if the lease has expired.
+func (k *Keeper) advance() bool {
+	now, left := clock.Mono(), k.deadline.Left()
+	pause := tick
+	switch {
+	case now >= k.deadline.Mono:
+		return false
+	case left > 0:
+		k.doubted, pause = 0, min(tick, left)
+	case k.Renew == nil:
+		return false
+	case k.doubted == 0:
+		// Either the wall clock was set or the machine slept. Only the cluster can tell which.
+		k.doubted = now
+		k.renew(hedgeMin)
+	case now-k.doubted >= doubtMax:
+		return false
+	}
+	if k.Renew != nil && k.renewal == nil {
+		// Two thirds of the lease leave time for more attempts, and for a node that hangs.
+		if due := max(left-k.Period*2/3, k.againAt-now); due > 0 {
+			pause = min(pause, due)
+		} else {
+			k.renew(min(max(k.Period/10, hedgeMin), hedgeMax))
+		}
+	}
+	if k.timer == nil {
+		k.timer = time.AfterFunc(pause, k.Check)
+	} else {
+		k.timer.Reset(pause)
+	}
+	return true
+}
+
+// renew starts a renewal, which replaces the one in progress.
+func (k *Keeper) renew(hedge time.Duration) {
+	if k.renewal != nil {
+		k.renewal.cancel()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	this := &renewal{cancel: cancel, done: make(chan struct{})}
+	k.renewal = this
+	k.Tasks.Go(func() {
+		defer close(this.done)
+		defer cancel()
+		deadline, err := k.Renew(ctx, hedge)
+		k.mu.Lock()
+		if k.renewal == this {
+			k.renewal, k.failure = nil, err
+			if now := clock.Mono(); err != nil {
+				k.againAt = now + renewAgain
+			} else if now < k.deadline.Mono { // An expiry is final, even if no timer has seen it.
+				k.deadline = deadline
+			}
+		}
+		k.mu.Unlock()
+		k.Check()
+	})
+}

@@ -1,0 +1,167 @@
+package transport
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+const (
+	// The header lists the settled numbers between the open ones, in at most 16 ranges.
+	openMax = 16
+	// An idle client id is not reused after this time, as the cluster may have dropped it.
+	silenceMax = 30 * time.Second
+)
+
+// RandomID returns 128 random bits in hexadecimal.
+func RandomID() string {
+	var id [16]byte
+	if _, err := rand.Read(id[:]); err != nil {
+		panic(err) // Since Go 1.24, rand.Read itself treats this as fatal.
+	}
+	return hex.EncodeToString(id[:])
+}
+
+// counter is a client id with its sequence numbers, by which the cluster deduplicates retries.
+type counter struct {
+	id    string
+	open  []int64 // The unsettled numbers, ascending.
+	next  int64
+	known bool // The cluster has a record of the id.
+	heard clock.Moment
+}
+
+// counters has as many client ids as the open operations need. Its mutex guards them all.
+type counters struct {
+	mu  sync.Mutex
+	all []*counter
+}
+
+func (cs *counters) choose(room int) *counter {
+	for i := 0; i < len(cs.all); i++ {
+		c := cs.all[i]
+		if len(c.open) == 0 && c.heard.Left() < -silenceMax {
+			cs.all = slices.Delete(cs.all, i, i+1)
+			i--
+		} else if len(c.open)+room <= openMax {
+			return c
+		}
+	}
+	c := &counter{id: RandomID(), next: 1, heard: clock.Now()}
+	cs.all = append(cs.all, c)
+	return c
+}
+
+// Operation is a write with a sequence number, which takes effect at most once despite retries.
+type Operation struct {
+	counters *counters
+	counter  *counter
+	numbers  []int64 // Oldest first. Requests carry the last.
+}
+
+// Begin opens an operation for call. The caller must end it.
+func (t *Transport) Begin(call Call) *Operation {
+	count := 1
+	if call.Window > call.WindowMax {
+		// The previous part of a wait holds the queue position until the next part has arrived.
+		count = 2
+	}
+	o := &Operation{counters: &t.counters, numbers: make([]int64, count)}
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	o.begin()
+	return o
+}
+
+func (o *Operation) begin() {
+	o.counter = o.counters.choose(len(o.numbers))
+	for i := range o.numbers {
+		o.numbers[i] = o.take()
+	}
+}
+
+func (o *Operation) take() int64 {
+	c := o.counter
+	c.open = append(c.open, c.next)
+	c.next++
+	return c.next - 1
+}
+
+func (o *Operation) settle(numbers []int64) {
+	o.counter.open = slices.DeleteFunc(o.counter.open, func(n int64) bool {
+		return slices.Contains(numbers, n)
+	})
+}
+
+// End settles the operation: later requests tell the cluster not to apply it any more.
+func (o *Operation) End() {
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	o.settle(o.numbers)
+}
+
+// Supersede settles the operation, and makes o the next operation of the same client id. Once the
+// cluster has seen the next operation, it cannot apply a delayed copy of the previous one.
+func (o *Operation) Supersede() {
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	o.settle(o.numbers)
+	o.numbers = append(o.numbers[:0], o.take())
+}
+
+// renew continues with a new number, and settles the oldest.
+func (o *Operation) renew() {
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	o.settle(o.numbers[:1])
+	o.numbers = append(slices.Delete(o.numbers, 0, 1), o.take())
+}
+
+// restart continues under another client id, because the cluster has dropped this one.
+func (o *Operation) restart() {
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	// Its other operations must not open it again: they may have been applied.
+	o.counter.known = true
+	o.counters.all = slices.DeleteFunc(o.counters.all, func(c *counter) bool { return c == o.counter })
+	o.settle(o.numbers)
+	o.begin()
+}
+
+// answered records that the cluster has a record of the client id.
+func (o *Operation) answered() {
+	now := clock.Now()
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	o.counter.known, o.counter.heard = true, now
+}
+
+// headers returns the values of Evermind-Client and Evermind-Operation.
+func (o *Operation) headers() (client, operation string) {
+	o.counters.mu.Lock()
+	defer o.counters.mu.Unlock()
+	c := o.counter
+	text := strconv.AppendInt(make([]byte, 0, 128), o.numbers[len(o.numbers)-1], 10)
+	text = strconv.AppendInt(append(text, '/'), c.open[0], 10)
+	separator := byte(';')
+	for i, number := range c.open {
+		following := c.next
+		if i+1 < len(c.open) {
+			following = c.open[i+1]
+		}
+		if number+1 < following {
+			text = strconv.AppendInt(append(text, separator), number+1, 10)
+			text = strconv.AppendInt(append(text, '-'), following-1, 10)
+			separator = ','
+		}
+	}
+	if !c.known {
+		text = append(text, ";open"...)
+	}
+	return c.id, string(text)
+}

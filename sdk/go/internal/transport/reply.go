@@ -1,0 +1,112 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+// The codes of failures that the client detects. A proxy's error has the code http_STATUS.
+const (
+	Cancelled      = "cancelled"
+	Closed         = "client_closed"
+	Unreachable    = "unreachable"
+	NotUnderstood  = "not_understood"
+	OutcomeUnknown = "outcome_unknown"
+)
+
+// Reply is the outcome of a request or a call.
+type Reply struct {
+	// Code is empty after a success.
+	Code, Message, RequestID string
+	// Status is 0 without a response.
+	Status     int
+	Body       []byte
+	RetryAfter time.Duration
+	Cause      error
+	// Sent is the moment before the request that has this outcome was sent.
+	Sent clock.Moment
+	// Forgotten is true if an earlier request may have taken effect under a dropped client id.
+	Forgotten bool
+
+	foreign bool // The response is not from a node, but for example from a proxy.
+	broken  bool // The connection broke or was refused.
+	repeat  bool // A batch left the operation to a single request.
+}
+
+func unanswered() Reply { return Reply{Code: Unreachable, Message: "no node answered in time"} }
+
+func unreachable(endpoint string, cause error) Reply {
+	return Reply{Code: Unreachable, Message: "no answer from " + endpoint, Cause: cause, broken: true}
+}
+
+func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
+	r := Reply{Status: status, Body: body}
+	if status/100 == 2 {
+		if status != http.StatusNoContent && !bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")) {
+			r.Code, r.Message, r.foreign = NotUnderstood, "the response is not from an Evermind node", true
+		}
+		return r
+	}
+	r.RetryAfter = time.Duration(min(max(retryAfterSeconds, 0), 1<<30)) * time.Second
+	var problem struct{ Code, Message, RequestID string }
+	switch {
+	case status/100 == 3:
+		r.Code, r.foreign = "redirected", true
+		r.Message = "the endpoint redirects; use the target of the redirect as the endpoint"
+	case json.Unmarshal(body, &problem) != nil || problem.Code == "":
+		r.Code, r.foreign = fmt.Sprintf("http_%d", status), true
+		r.Message = fmt.Sprintf("HTTP %d without an Evermind error", status)
+	default:
+		r.Code, r.Message, r.RequestID = problem.Code, problem.Message, problem.RequestID
+	}
+	return r
+}
+
+// Unsure returns true if a call may have taken effect although it failed. A proxy may have replaced
+// the response, and 421, 429 and 503 do not rule out that an earlier request succeeded.
+func (r *Reply) Unsure() bool {
+	return r.Code != "" && (r.Status < 400 || r.Status >= 500 || r.Status == http.StatusRequestTimeout ||
+		r.Status == http.StatusMisdirectedRequest || r.Status == http.StatusTooManyRequests)
+}
+
+// NotApplied returns true if this request certainly had no effect. A proxy's 503 does not prove it.
+func (r *Reply) NotApplied() bool {
+	switch r.Code {
+	case "no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster", "internal":
+		return true
+	}
+	return r.expired() || r.Status == http.StatusTooManyRequests || r.neverSent()
+}
+
+// final returns true if another request would not change the outcome.
+func (r *Reply) final() bool {
+	switch r.Status {
+	case 0, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return false
+	case http.StatusGone, http.StatusMisdirectedRequest:
+		// Another node may still have the events, or belong to the client's cluster.
+		return r.foreign
+	}
+	return !r.expired() && !(r.foreign && (r.Status >= 500 || r.Status == http.StatusRequestTimeout))
+}
+
+// expired returns true if the cluster no longer accepts the operation's number.
+func (r *Reply) expired() bool { return r.Code == "client_expired" || r.Code == "operation_stale" }
+
+func (r *Reply) neverSent() bool {
+	var failure *net.OpError
+	return errors.As(r.Cause, &failure) && failure.Op == "dial" || r.untrusted()
+}
+
+func (r *Reply) untrusted() bool {
+	var failure *tls.CertificateVerificationError
+	return errors.As(r.Cause, &failure)
+}

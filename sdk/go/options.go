@@ -1,0 +1,178 @@
+package evermind
+
+import (
+	"encoding/json"
+	"math"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"evermind.sh/evermind/internal/transport"
+)
+
+// Forever makes [WithWait] wait until the lock is granted or the context is done.
+const Forever time.Duration = math.MaxInt64
+
+const day = 24 * time.Hour
+
+// An Option changes the terms of an acquire. A wrong value fails the call with [ErrInvalid].
+type Option func(*terms) error
+
+// terms is the body of an acquire, and its wait. Times in the body are in ms.
+type terms struct {
+	Key       string          `json:"key,omitempty"`
+	Keys      []string        `json:"keys,omitempty"`
+	UUID      string          `json:"uuid"`
+	Lease     int64           `json:"lease,omitempty"`
+	Session   string          `json:"session,omitempty"`
+	Owner     string          `json:"owner,omitempty"`
+	Metadata  json.RawMessage `json:"metadata,omitempty"`
+	Mode      string          `json:"mode,omitempty"`
+	Limit     int             `json:"limit,omitempty"`
+	Permits   int             `json:"permits,omitempty"`
+	MaxHold   int64           `json:"maxHold,omitempty"`
+	LockDelay int64           `json:"lockDelay,omitempty"`
+	FIFO      bool            `json:"fifo,omitempty"`
+
+	keys    []string // With the prefix, sorted and unique.
+	wait    time.Duration
+	session *Session
+	ownUUID bool // The uuid is the caller's, and may have held the lock before.
+}
+
+// WithLease sets the time after which the lock expires without a renewal: up to 24 h. The default
+// is 10 s. A lock of a [Session] has no lease.
+func WithLease(lease time.Duration) Option {
+	return func(t *terms) (err error) {
+		t.Lease, err = toMs("the lease", lease, time.Millisecond, day)
+		return err
+	}
+}
+
+// WithWait sets the longest wait for a lock that is held: 0, any positive duration, or [Forever].
+// The default is 5 s. After the wait the call fails with [ErrNotAcquired]. The context can end the
+// wait earlier. A waiting call keeps up to three connections open.
+func WithWait(wait time.Duration) Option {
+	return func(t *terms) error {
+		if t.wait = wait; wait < 0 {
+			return invalid("the wait must not be negative; use Forever to wait without a limit")
+		}
+		return nil
+	}
+}
+
+// WithKeys acquires further keys with the first, all together or not at all. The grant has one lease
+// and one fencing token, is exclusive, and has at most 64 keys. Duplicates are ignored.
+func WithKeys(keys ...string) Option {
+	return func(t *terms) error { t.keys = append(t.keys, keys...); return nil }
+}
+
+// WithShared acquires a read lock, which other shared holders can hold at the same time.
+func WithShared() Option {
+	return func(t *terms) error { t.Mode = "shared"; return nil }
+}
+
+// WithPermits treats the key as a semaphore with limit permits (up to 1,000,000), and takes permits
+// of them. All clients of the key must use the same limit.
+func WithPermits(permits, limit int) Option {
+	return func(t *terms) error {
+		if t.Permits, t.Limit = permits, limit; permits < 1 || permits > limit {
+			return invalid("permits must be from 1 to the limit, not %d of %d", permits, limit)
+		}
+		return nil
+	}
+}
+
+// WithFIFO guarantees that waiters get the lock in the order of their arrival.
+func WithFIFO() Option {
+	return func(t *terms) error { t.FIFO = true; return nil }
+}
+
+// WithMaxHold ends the lock at most this long after the grant, despite renewals.
+func WithMaxHold(limit time.Duration) Option {
+	return func(t *terms) (err error) {
+		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, Forever)
+		return err
+	}
+}
+
+// WithLockDelay keeps an exclusive lock closed for up to 1 min after its lease has expired, because
+// the work of a failed holder may still be in progress. It does not apply after a release.
+func WithLockDelay(delay time.Duration) Option {
+	return func(t *terms) (err error) {
+		t.LockDelay, err = toMs("the lock delay", delay, 0, time.Minute)
+		return err
+	}
+}
+
+// WithOwner replaces [Config.Owner] for one lock: up to 128 bytes without control characters.
+func WithOwner(owner string) Option {
+	return func(t *terms) error { t.Owner = owner; return nil }
+}
+
+// WithMetadata shows a value to other clients while the lock is held or awaited. Its JSON encoding
+// must be an object of at most 1,024 bytes.
+func WithMetadata(value any) Option {
+	return func(t *terms) (err error) {
+		if t.Metadata, err = json.Marshal(value); err != nil {
+			return invalid("the metadata has no JSON encoding: %v", err)
+		}
+		return nil
+	}
+}
+
+// WithUUID sets the secret that identifies the holder: up to 128 visible ASCII characters. The
+// default is random. [Client.Acquire] sends the uuid unchanged, so two callers with one uuid get the
+// same grant. A [Lock] adds a unique suffix of 33 characters, which counts towards the limit.
+func WithUUID(uuid string) Option {
+	return func(t *terms) error {
+		if t.UUID = uuid; uuid == "" {
+			return invalid("the uuid must not be empty")
+		}
+		return nil
+	}
+}
+
+func (c *Client) newTerms(key string, options []Option) (*terms, error) {
+	t := &terms{keys: []string{key}, wait: 5 * time.Second}
+	for _, option := range options {
+		if err := option(t); err != nil {
+			return nil, err
+		}
+	}
+	for i, key := range t.keys {
+		var err error
+		if t.keys[i], err = c.qualify(key); err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(t.keys)
+	if t.keys = slices.Compact(t.keys); len(t.keys) == 1 {
+		t.Key = t.keys[0]
+	} else {
+		t.Keys = t.keys
+	}
+	if t.ownUUID = t.UUID != ""; !t.ownUUID {
+		t.UUID = transport.RandomID()
+	}
+	return t, nil
+}
+
+// qualify adds the prefix to a key. The server checks the other rules for keys.
+func (c *Client) qualify(key string) (string, error) {
+	// JSON would replace invalid bytes, and so change the key.
+	if key == "" || !utf8.ValidString(c.prefix+key) {
+		return "", invalid("a key must be 1 to 512 bytes of UTF-8, not %q", key)
+	}
+	return c.prefix + key, nil
+}
+
+// toMs checks a duration, and rounds it up to milliseconds.
+func toMs(name string, d, least, most time.Duration) (int64, error) {
+	if d < least || d > most {
+		return 0, invalid("%s must be from %v to %v, not %v", name, least, most, d)
+	}
+	return d.Milliseconds() + min(int64(d%time.Millisecond), 1), nil
+}
+
+func fromMs(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

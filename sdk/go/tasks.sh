@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Usage: tasks.sh lint|test|nightly|driver. The tests take the server from EVERMIND_BIN, or PATH.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+
+# The modules of `lint` and `test`, and the modules that take too long to compile for them.
+modules=(. tests)
+nightly_modules=()
+
+# Runs the tests of modules with the race detector, and prints the counts last.
+run_tests() {
+  local log module status=0
+  log=$(mktemp)
+  for module in "$@"; do
+    go -C "$module" test -race -count=1 -v ./... >>"$log" 2>&1 || status=1
+  done
+  if ((status)); then cat "$log"; fi
+  count() { grep -c "^ *--- $1" "$log" || true; }
+  echo "go: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped"
+  rm "$log"
+  return "$status"
+}
+
+case "${1:-}" in
+  lint)
+    unformatted=$(gofmt -l .)
+    if [[ $unformatted ]]; then
+      printf 'not formatted:\n%s\nhint: gofmt -w %s\n' "$unformatted" "$PWD" >&2
+      exit 1
+    fi
+    # With -race, the tests reuse the packages that vet has compiled.
+    for module in "${modules[@]}"; do go -C "$module" vet -race ./...; done
+    ;;
+  test) run_tests "${modules[@]}" ;;
+  nightly)
+    for system in darwin windows; do GOOS=$system go vet . ./evermindtest; done
+    for module in "${nightly_modules[@]}"; do go -C "$module" vet -race ./...; done
+    run_tests . "${nightly_modules[@]}"
+    ;;
+  driver)
+    go build -o internal/conformance/driver ./internal/conformance
+    echo "$PWD/internal/conformance/driver"
+    ;;
+  *)
+    echo "usage: $0 lint|test|nightly|driver" >&2
+    exit 2
+    ;;
+esac
