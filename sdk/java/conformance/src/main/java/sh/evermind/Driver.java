@@ -1,0 +1,229 @@
+package sh.evermind;
+
+import com.grack.nanojson.JsonArray;
+import com.grack.nanojson.JsonObject;
+import com.grack.nanojson.JsonParser;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.LinkedBlockingQueue;
+import sh.evermind.events.Leader;
+import sh.evermind.events.LeaderObserver;
+import sh.evermind.events.LockEvent;
+import sh.evermind.events.LockWatcher;
+import sh.evermind.events.WatchRequest;
+
+/**
+ * The driver for the conformance suite: tests/conformance/README.md defines the protocol. Each
+ * command runs in its own thread, and uses only the public API. The class is in the client's
+ * package for {@link #startTogether}.
+ */
+public final class Driver {
+  private final Map<String, Thread> threads = new ConcurrentHashMap<>();
+  private final Map<String, Session> sessions = new ConcurrentHashMap<>();
+  private final Map<String, Holder> holders = new ConcurrentHashMap<>();
+  private Evermind.Builder builder;
+  private Evermind evermind;
+
+  /** A routine: its lock, the work that it is asked to do, and the outcome of its scoped call. */
+  private record Holder(
+      HeldLock lock, BlockingQueue<Runnable> inbox, CompletableFuture<Void> outcome) {}
+
+  private static final Runnable END = () -> {};
+
+  private Driver() {}
+
+  /** Reads commands until stdin ends. The JVM exits when their threads have finished. */
+  public static void main(String[] arguments) throws Exception {
+    Driver driver = new Driver();
+    var in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    for (String line = in.readLine(); line != null; line = in.readLine()) {
+      Object parsed = JsonParser.any().from(line);
+      if (parsed instanceof JsonArray commands) {
+        driver.startTogether(commands);
+      } else {
+        driver.start(new Command((JsonObject) parsed));
+      }
+    }
+  }
+
+  /** Starts commands in one turn of the client's loop, which is held until each one is waiting. */
+  private void startTogether(JsonArray commands) throws InterruptedException {
+    CompletableFuture<Void> started = new CompletableFuture<>();
+    evermind.core.loop.execute(started::join);
+    List<Thread> starting = new ArrayList<>();
+    for (Object command : commands) {
+      starting.add(start(new Command((JsonObject) command)));
+    }
+    for (Thread thread : starting) {
+      while (thread.isAlive() && thread.getState() != Thread.State.WAITING) {
+        Thread.sleep(1);
+      }
+    }
+    started.complete(null);
+  }
+
+  private Thread start(Command command) {
+    Thread thread = new Thread(() -> command.answer(() -> run(command)));
+    threads.put(command.id(), thread);
+    thread.start();
+    String until = command.text("until");
+    if (until != null && sessions.containsKey(until)) {
+      sessions.get(until).onEnd(loss -> thread.interrupt());
+    } else if (until != null) {
+      holders.get(until).lock().onLost(loss -> thread.interrupt());
+    }
+    return thread;
+  }
+
+  /** Returns the fields of the result, or null if the command writes its own result. */
+  private Map<String, ?> run(Command command) throws Exception {
+    String key = command.text("key");
+    String of = command.text("of");
+    switch (command.text("op")) {
+      case "connect" -> {
+        builder = Evermind.builder().endpoints(command.texts("endpoints"));
+        evermind = builder.apiKey(command.text("apiKey")).build();
+        return Map.of("batches", true);
+      }
+      case "acquire" -> {
+        return Command.describe(evermind.acquire(command.terms()));
+      }
+      case "extend" -> {
+        return Command.remaining(evermind.extend(key, command.text("uuid"), command.time("by")));
+      }
+      case "get" -> {
+        return Map.of("held", evermind.get(key).isPresent());
+      }
+      case "lock" -> {
+        lock(command);
+        return null;
+      }
+      case "campaign" -> {
+        guard(command, evermind.campaign(command.terms()));
+        return null;
+      }
+      case "session" -> {
+        Session session = evermind.openSession(command.time("ttl"));
+        sessions.put(command.id(), session);
+        session.onEnd(loss -> command.write("lost", Map.of()));
+        return Command.remaining(session.remaining());
+      }
+      case "remaining" -> {
+        Session session = sessions.get(of);
+        Duration left = session != null ? session.remaining() : holders.get(of).lock().remaining();
+        return Command.remaining(left);
+      }
+      case "release" -> evermind.release(key, command.text("uuid"));
+      case "end" -> end(of);
+      case "watch" -> watch(command);
+      case "observe" -> observe(command);
+      case "cancel" -> threads.get(of).interrupt();
+      case "createKey" -> builder.createApiKey(command.text("licenceKey"));
+      case "close" -> evermind.close();
+      default -> throw new UnsupportedOperationException(command.text("op"));
+    }
+    return Map.of();
+  }
+
+  private void lock(Command command) throws Exception {
+    Locker locker = command.text("session") == null ? evermind : sessions.get(command.text("session"));
+    if (command.text("inside") != null) {
+      // The outer routine acquires the lock and hands it over, because it may end first.
+      CompletableFuture<HeldLock> inner = new CompletableFuture<>();
+      holders.get(command.text("inside")).inbox().add(
+          () -> {
+            try {
+              inner.complete(locker.lock(command.terms()));
+            } catch (InterruptedException | RuntimeException e) {
+              inner.completeExceptionally(e);
+            }
+          });
+      guard(command, inner.get());
+      return;
+    }
+    CompletableFuture<Void> outcome = new CompletableFuture<>();
+    try {
+      outcome.complete(locker.withLock(command.terms(), lock -> routine(command, lock, outcome)));
+    } catch (InterruptedException | RuntimeException e) {
+      if (!holders.containsKey(command.id())) {
+        throw e;
+      }
+      outcome.completeExceptionally(e);
+    }
+  }
+
+  /** Runs the routine for a lock that has no scoped form. */
+  private void guard(Command command, HeldLock lock) {
+    CompletableFuture<Void> outcome = new CompletableFuture<>();
+    Thread thread = Thread.currentThread();
+    try (lock) {
+      lock.onLost(loss -> thread.interrupt());
+      routine(command, lock, outcome);
+    } catch (RuntimeException e) {
+      outcome.completeExceptionally(e);
+    }
+    outcome.complete(null);
+  }
+
+  private Void routine(Command command, HeldLock lock, CompletableFuture<Void> outcome) {
+    Holder holder = new Holder(lock, new LinkedBlockingQueue<>(), outcome);
+    holders.put(command.id(), holder);
+    command.write("ok", Command.describe(lock));
+    try {
+      for (Runnable task = holder.inbox().take(); task != END; task = holder.inbox().take()) {
+        task.run();
+      }
+    } catch (InterruptedException e) {
+      command.write("lost", Map.of());
+    }
+    if (command.fields().getBoolean("fail")) {
+      throw new Command.RoutineException();
+    }
+    return null;
+  }
+
+  private void end(String id) throws Exception {
+    if (sessions.containsKey(id)) {
+      sessions.get(id).close();
+    } else {
+      holders.get(id).inbox().add(END);
+      holders.get(id).outcome().get();
+    }
+  }
+
+  private void watch(Command command) throws InterruptedException {
+    String key = command.text("key");
+    WatchRequest request =
+        key != null ? WatchRequest.key(key) : WatchRequest.prefix(command.fields().getString("prefix", ""));
+    request = command.fields().getBoolean("snapshot") ? request.withSnapshot() : request;
+    request = command.text("after") == null ? request : request.after(command.text("after"));
+    LockWatcher watcher = evermind.watch(request);
+    while (true) {
+      LockEvent event = watcher.next();
+      JsonObject report = new JsonObject();
+      report.put("event", event.type());
+      report.put("key", event.key().orElse(null));
+      report.put("fencingToken", event.fencingToken());
+      command.write("event", report);
+    }
+  }
+
+  private void observe(Command command) throws InterruptedException {
+    LeaderObserver observer = evermind.observeLeader(command.text("key"));
+    while (true) {
+      var leader = observer.next();
+      JsonObject report = new JsonObject();
+      report.put("fencingToken", leader.map(Leader::fencingToken).orElse(null));
+      report.put("value", leader.flatMap(Leader::value).orElse(null));
+      command.write("leader", report);
+    }
+  }
+}

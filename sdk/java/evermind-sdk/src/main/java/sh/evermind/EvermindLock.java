@@ -1,0 +1,156 @@
+package sh.evermind;
+
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.internal.lease.Core;
+
+/**
+ * A distributed lock as a {@link Lock}, which belongs to a thread and is reentrant.
+ *
+ * <p>The object has no state. All objects of one client with the same keys share the hold count of
+ * a thread, and nothing is stored for a lock that is not held. The first acquisition decides the
+ * options, and a re-entry sends no request.
+ *
+ * <p>Acquiring can throw an {@link EvermindException}. A re-entry throws {@link LockLostException}
+ * if the lock was lost, and {@link IllegalStateException} if it would upgrade a shared lock or a
+ * permit. Use {@link #heldLock} for the fencing token and the signal of a loss.
+ */
+public final class EvermindLock implements Lock {
+  private static final ThreadLocal<Map<Name, Entry>> HELD = new ThreadLocal<>();
+
+  private final Locker locker;
+  private final LockRequest request;
+  private final Name name;
+
+  private record Name(Core core, Set<String> keys) {}
+
+  private record Entry(HeldLock lock, LockRequest request, int count) {}
+
+  EvermindLock(Locker locker, LockRequest request) {
+    this.locker = locker;
+    this.request = request;
+    name = new Name(locker.core, Set.copyOf(request.keys(locker.core.prefix)));
+  }
+
+  /** Waits for the lock without a time limit. An interrupt does not end the wait. */
+  @Override
+  public void lock() {
+    if (!reenter()) {
+      enter(locker.lockUninterruptibly(request.withUnlimitedWait()));
+    }
+  }
+
+  /** Waits for the lock until it is granted or the thread is interrupted. */
+  @Override
+  public void lockInterruptibly() throws InterruptedException {
+    throwIfInterrupted();
+    if (!reenter()) {
+      enter(locker.lock(request.withUnlimitedWait()));
+    }
+  }
+
+  /** Acquires the lock if it is free, which takes one request to the cluster. */
+  @Override
+  public boolean tryLock() {
+    return reenter() || enterIfPresent(locker.tryLockUninterruptibly(request.withWait(Duration.ZERO)));
+  }
+
+  /** Waits for the lock for at most this time. Retries during an outage can add about 30 s. */
+  @Override
+  public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
+    throwIfInterrupted();
+    Duration wait = Duration.ofNanos(Math.max(0, unit.toNanos(time)));
+    return reenter() || enterIfPresent(locker.tryLock(request.withWait(wait)));
+  }
+
+  /**
+   * Decrements the hold count, and releases the lock within 2 s when it reaches zero.
+   *
+   * @throws IllegalMonitorStateException if this thread has not acquired the lock
+   * @throws LockLostException from the last unlock, if the lock was lost. The count is zero then.
+   */
+  @Override
+  public void unlock() {
+    Entry entry = entry();
+    if (entry == null) {
+      throw new IllegalMonitorStateException("this thread does not hold the lock " + name.keys());
+    }
+    if (entry.count() > 1) {
+      HELD.get().put(name, new Entry(entry.lock(), entry.request(), entry.count() - 1));
+      return;
+    }
+    HELD.get().remove(name);
+    if (HELD.get().isEmpty()) {
+      HELD.remove();
+    }
+    entry.lock().close();
+  }
+
+  /** Throws {@link UnsupportedOperationException}: a distributed lock has no conditions. */
+  @Override
+  public Condition newCondition() {
+    throw new UnsupportedOperationException("a distributed lock has no conditions");
+  }
+
+  /** Returns the lock that this thread has acquired and not yet unlocked, even if it was lost. */
+  public Optional<HeldLock> heldLock() {
+    return Optional.ofNullable(entry()).map(Entry::lock);
+  }
+
+  /** Returns the number of acquisitions by this thread that it has not yet unlocked. */
+  public int getHoldCount() {
+    Entry entry = entry();
+    return entry == null ? 0 : entry.count();
+  }
+
+  @Override
+  public String toString() {
+    return "EvermindLock" + name.keys();
+  }
+
+  private Entry entry() {
+    return HELD.get() == null ? null : HELD.get().get(name);
+  }
+
+  private boolean reenter() {
+    Entry entry = entry();
+    if (entry == null) {
+      return false;
+    }
+    LockRequest first = entry.request();
+    if ((first.isShared() && !request.isShared())
+        || (first.limit() > 0 && (request.limit() == 0 || request.permits() > first.permits()))) {
+      throw new IllegalStateException(
+          "cannot upgrade the lock " + name.keys() + "; hint: unlock it first");
+    }
+    entry.lock().ensureHeld();
+    HELD.get().put(name, new Entry(entry.lock(), first, Math.incrementExact(entry.count())));
+    return true;
+  }
+
+  private void enter(HeldLock lock) {
+    if (HELD.get() == null) {
+      HELD.set(new HashMap<>());
+    }
+    HELD.get().put(name, new Entry(lock, request, 1));
+  }
+
+  private boolean enterIfPresent(Optional<HeldLock> lock) {
+    lock.ifPresent(this::enter);
+    return lock.isPresent();
+  }
+
+  private static void throwIfInterrupted() throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+  }
+}

@@ -1,0 +1,43 @@
+package sh.evermind;
+
+import com.grack.nanojson.JsonObject;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.Map;
+import java.util.Optional;
+
+/**
+ * A held lock, as other clients see it. For a shared lock or a semaphore it shows the oldest
+ * holder.
+ *
+ * @param key the key, with the client's prefix
+ * @param fencingToken the holder's fencing token
+ * @param expiresIn the remaining lease at the time of the read
+ * @param owner the holder's label, if it has one
+ * @param metadata the holder's metadata, which may be empty
+ * @param waiting the number of requests that wait for the lock
+ * @param released true if the holder has released the lock with a delay that has not yet passed
+ */
+public record LockInfo(
+    String key,
+    long fencingToken,
+    Duration expiresIn,
+    Optional<String> owner,
+    Map<String, Object> metadata,
+    int waiting,
+    boolean released) {
+  static LockInfo of(JsonObject lock) {
+    return new LockInfo(
+        lock.getString("key"),
+        lock.getLong("fencingToken"),
+        Duration.ofMillis(lock.getLong("expiresIn")),
+        Optional.ofNullable(lock.getString("owner")),
+        metadata(lock),
+        lock.getInt("waiting"),
+        lock.getBoolean("released"));
+  }
+
+  static Map<String, Object> metadata(JsonObject holder) {
+    return Collections.unmodifiableMap(holder.getObject("metadata", new JsonObject()));
+  }
+}

@@ -1,0 +1,181 @@
+package sh.evermind;
+
+import com.grack.nanojson.JsonParser;
+import com.grack.nanojson.JsonParserException;
+import com.grack.nanojson.JsonWriter;
+import com.grack.nanojson.JsonWriterException;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import sh.evermind.internal.Arguments;
+
+/**
+ * The keys of a lock and the options for acquiring it. Immutable: each method returns a new
+ * request, or throws {@link IllegalArgumentException}. Durations are rounded up to whole ms.
+ *
+ * <pre>{@code
+ * LockRequest.of("report").withLease(Duration.ofSeconds(30)).withWait(Duration.ofMinutes(1))
+ * }</pre>
+ */
+public final class LockRequest {
+  private final List<String> keys;
+
+  /** The fields of the API's request. */
+  final Map<String, Object> fields;
+
+  /** The wait in ms, or null for the default of the method. */
+  final Double waitMs;
+
+  final String uuid;
+
+  private LockRequest(List<String> keys, Map<String, Object> fields, Double waitMs, String uuid) {
+    this.keys = keys;
+    this.fields = fields;
+    this.waitMs = waitMs;
+    this.uuid = uuid;
+  }
+
+  /**
+   * Requests one lock, or up to 64 that are granted together or not at all. A key is 1 to 512 bytes
+   * of UTF-8 without control characters. Duplicates are ignored.
+   */
+  public static LockRequest of(String key, String... more) {
+    List<String> keys = new ArrayList<>(List.of(more));
+    keys.add(0, key);
+    return of(keys);
+  }
+
+  /** Requests 1 to 64 locks that are granted together or not at all. Duplicates are ignored. */
+  public static LockRequest of(Collection<String> keys) {
+    keys.forEach(key -> Arguments.key("", key));
+    List<String> distinct = List.copyOf(new LinkedHashSet<>(keys));
+    Arguments.require(!distinct.isEmpty() && distinct.size() <= 64, "a lock needs 1 to 64 keys");
+    return new LockRequest(distinct, Map.of(), null, null);
+  }
+
+  /** Sets the time for which a crashed holder blocks others: 1 ms to 24 h. The default is 10 s. */
+  public LockRequest withLease(Duration lease) {
+    return with("lease", Arguments.millis("lease", lease, 1, Arguments.DAY_MS));
+  }
+
+  /**
+   * Sets the longest wait for a held lock. Zero does not wait. The default is 5 s, and zero for
+   * {@code tryLock}. Retries during an outage can add about 30 s.
+   */
+  public LockRequest withWait(Duration wait) {
+    double ms = Arguments.millis("wait", wait, 0, Long.MAX_VALUE);
+    return new LockRequest(keys, fields, ms, uuid);
+  }
+
+  /** Waits until the lock is granted. The call still fails after an outage of 30 s. */
+  public LockRequest withUnlimitedWait() {
+    return new LockRequest(keys, fields, Double.POSITIVE_INFINITY, uuid);
+  }
+
+  /** Requests a read lock, which other shared holders can hold at the same time. */
+  public LockRequest shared() {
+    requireOneExclusiveKey("a shared lock", "limit");
+    return with("mode", "shared");
+  }
+
+  /** Requests one permit of a semaphore that has {@code limit} permits: 1 to 1,000,000. */
+  public LockRequest semaphore(int limit) {
+    return semaphore(limit, 1);
+  }
+
+  /** Requests several permits of a semaphore that has {@code limit} permits: 1 to 1,000,000. */
+  public LockRequest semaphore(int limit, int permits) {
+    requireOneExclusiveKey("a semaphore", "mode");
+    Arguments.require(limit >= 1 && limit <= 1_000_000, "limit must be 1 to 1000000");
+    Arguments.require(permits >= 1 && permits <= limit, "permits must be 1 to the limit");
+    return with("limit", limit).with("permits", permits);
+  }
+
+  /** Guarantees that waiting requests are granted in the order of their arrival. */
+  public LockRequest fifo() {
+    return with("fifo", true);
+  }
+
+  /** Ends the lock this long after its grant, even if its holder still renews it: at least 1 ms. */
+  public LockRequest withMaxHold(Duration maxHold) {
+    return with("maxHold", Arguments.millis("maxHold", maxHold, 1, Long.MAX_VALUE));
+  }
+
+  /**
+   * Keeps an exclusive lock closed for up to 60 s after its lease has expired, because the work of
+   * a failed holder may still be in progress. It does not apply after a release.
+   */
+  public LockRequest withLockDelay(Duration delay) {
+    Arguments.require(keys.size() == 1, "a lock delay needs a single key");
+    return with("lockDelay", Arguments.millis("lockDelay", delay, 0, 60_000));
+  }
+
+  /** Sets the label that other clients see: 1 to 128 bytes. The default is the client's owner. */
+  public LockRequest withOwner(String owner) {
+    return with("owner", Arguments.text("owner", owner, 128));
+  }
+
+  /**
+   * Sets data that other clients see: at most 1,024 bytes as JSON. Values are strings, numbers,
+   * booleans, null, and collections and maps of these.
+   */
+  public LockRequest withMetadata(Map<String, ?> metadata) {
+    try {
+      String json = JsonWriter.string(new HashMap<>(metadata));
+      int bytes = json.getBytes(StandardCharsets.UTF_8).length;
+      Arguments.require(bytes <= 1_024, "metadata must be at most 1024 bytes of JSON");
+      // A deep copy, because the caller may change its map.
+      return with("metadata", JsonParser.object().from(json));
+    } catch (JsonWriterException | JsonParserException e) {
+      throw new IllegalArgumentException("metadata must have only JSON values", e);
+    }
+  }
+
+  /**
+   * Sets the secret that identifies the holder: 1 to 128 visible ASCII characters. By default each
+   * acquire generates one. {@link Evermind#acquire} sends it unchanged. A lock that renews itself
+   * adds a unique suffix, and so allows only 91 characters.
+   */
+  public LockRequest withUuid(String uuid) {
+    return new LockRequest(keys, fields, waitMs, Arguments.token("uuid", uuid, 128));
+  }
+
+  @Override
+  public String toString() {
+    return "LockRequest" + keys;
+  }
+
+  /** Returns the keys with a client's prefix. */
+  List<String> keys(String prefix) {
+    return prefix.isEmpty() ? keys : keys.stream().map(key -> Arguments.key(prefix, key)).toList();
+  }
+
+  boolean isShared() {
+    return fields.containsKey("mode");
+  }
+
+  /** Returns the limit of a semaphore, or 0 for a lock. */
+  int limit() {
+    return (int) fields.getOrDefault("limit", 0);
+  }
+
+  int permits() {
+    return (int) fields.getOrDefault("permits", 0);
+  }
+
+  private LockRequest with(String name, Object value) {
+    Map<String, Object> copy = new HashMap<>(fields);
+    copy.put(name, value);
+    return new LockRequest(keys, copy, waitMs, uuid);
+  }
+
+  private void requireOneExclusiveKey(String kind, String conflict) {
+    Arguments.require(keys.size() == 1, kind + " needs a single key");
+    Arguments.require(!fields.containsKey(conflict), "a semaphore cannot be a shared lock");
+  }
+}

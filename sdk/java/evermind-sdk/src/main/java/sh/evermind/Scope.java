@@ -1,0 +1,91 @@
+package sh.evermind;
+
+import java.util.Collections;
+import java.util.List;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.internal.lease.Core;
+
+/** The run of a routine under a lock. The scopes of a thread form a stack. */
+final class Scope {
+  private static final ThreadLocal<Scope> INNERMOST = new ThreadLocal<>();
+
+  private final Scope outer = INNERMOST.get();
+  private final Thread thread = Thread.currentThread();
+  private final Core core;
+  private final LockRequest request;
+  private final HeldLock lock;
+  private boolean isOver;
+
+  /** The loss for which the thread was interrupted, or null. */
+  private LockLostException loss;
+
+  Scope(Core core, LockRequest request, HeldLock lock) {
+    this.core = core;
+    this.request = request;
+    this.lock = lock;
+  }
+
+  /** Throws if the request cannot be granted before a routine of this thread has returned. */
+  static void refuseDeadlock(Core core, LockRequest asked, List<String> keys) {
+    int permits = asked.permits();
+    for (Scope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
+      HeldLock lock = scope.lock;
+      if (scope.core != core || !lock.isHeld() || Collections.disjoint(lock.keys(), keys)) {
+        continue;
+      }
+      permits += scope.request.permits();
+      boolean hasPermits = asked.limit() > 0 && permits <= scope.request.limit();
+      if (!hasPermits && !(asked.isShared() && scope.request.isShared())) {
+        throw new IllegalStateException(
+            "the calling routine already holds the lock \""
+                + lock.key()
+                + "\"; hint: pass that lock on, or use reentrantLock");
+      }
+    }
+  }
+
+  <T, E extends Exception> T run(Locker.Routine<T, E> routine) throws E, InterruptedException {
+    INNERMOST.set(this);
+    try {
+      lock.onLost(this::interrupt);
+      return routine.run(lock);
+    } catch (InterruptedException e) {
+      if (end()) {
+        throw loss;
+      }
+      throw e;
+    } finally {
+      end();
+      INNERMOST.set(outer);
+    }
+  }
+
+  private synchronized void interrupt(LockLostException cause) {
+    if (!isOver) {
+      loss = cause;
+      thread.interrupt();
+    }
+  }
+
+  /** Prevents later interrupts, and returns true if the loss has interrupted the thread. */
+  private synchronized boolean end() {
+    // The exception reports the loss, so its interrupt must not hit the caller's next call.
+    if (!isOver && loss != null) {
+      Thread.interrupted();
+      if (outer != null) {
+        outer.repeatInterrupt();
+      }
+    }
+    isOver = true;
+    return loss != null;
+  }
+
+  /** Restores the interrupt for an outer lock that was lost too. */
+  private synchronized void repeatInterrupt() {
+    if (loss != null) {
+      thread.interrupt();
+    } else if (outer != null) {
+      outer.repeatInterrupt();
+    }
+  }
+}

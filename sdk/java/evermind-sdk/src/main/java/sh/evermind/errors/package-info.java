@@ -1,0 +1,2 @@
+/** The unchecked exceptions of the client. Each error code has one class. */
+package sh.evermind.errors;

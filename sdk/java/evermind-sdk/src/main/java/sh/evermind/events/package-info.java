@@ -1,0 +1,2 @@
+/** Lock events and the leaders of elections. */
+package sh.evermind.events;

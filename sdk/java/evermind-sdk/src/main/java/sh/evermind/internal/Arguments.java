@@ -1,0 +1,60 @@
+package sh.evermind.internal;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Objects;
+
+/** Checks arguments against the server's limits (docs/spec.md). */
+public final class Arguments {
+  public static final long DAY_MS = 86_400_000;
+
+  private Arguments() {}
+
+  public static void require(boolean condition, String message) {
+    if (!condition) {
+      throw new IllegalArgumentException(message);
+    }
+  }
+
+  /** Returns the key with the client's prefix. */
+  public static String key(String prefix, String key) {
+    text("key", key, 512);
+    return prefix.isEmpty() ? key : text("key with its prefix", prefix + key, 512);
+  }
+
+  public static String text(String name, String value, int bytesMax) {
+    int bytes = Objects.requireNonNull(value, name).getBytes(StandardCharsets.UTF_8).length;
+    boolean isValid = bytes >= 1 && bytes <= bytesMax;
+    for (int i = 0; isValid && i < value.length(); i = value.offsetByCodePoints(i, 1)) {
+      // A lone surrogate would be encoded as "?", and so name another lock.
+      int type = Character.getType(value.codePointAt(i));
+      isValid = type != Character.CONTROL && type != Character.SURROGATE;
+    }
+    if (!isValid) {
+      throw new IllegalArgumentException(
+          name + " must be 1 to " + bytesMax + " bytes of UTF-8 without control characters");
+    }
+    return value;
+  }
+
+  /** Checks a secret, which the message must not repeat. */
+  public static String token(String name, String value, int lengthMax) {
+    int length = Objects.requireNonNull(value, name).length();
+    if (length < 1 || length > lengthMax || !value.chars().allMatch(c -> c > ' ' && c <= '~')) {
+      throw new IllegalArgumentException(
+          name + " must be 1 to " + lengthMax + " visible ASCII characters");
+    }
+    return value;
+  }
+
+  /** Returns the duration in ms, rounded up. */
+  public static long millis(String name, Duration value, long min, long max) {
+    Objects.requireNonNull(value, name);
+    double ms = Math.ceil(value.getSeconds() * 1e3 + value.getNano() / 1e6);
+    if (value.isNegative() || ms < min || (long) ms > max) {
+      String range = max == Long.MAX_VALUE ? "at least " + min : min + " to " + max;
+      throw new IllegalArgumentException(name + " must be " + range + " ms, not " + value);
+    }
+    return (long) ms;
+  }
+}

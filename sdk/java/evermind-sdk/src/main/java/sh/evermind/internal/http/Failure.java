@@ -1,0 +1,120 @@
+package sh.evermind.internal.http;
+
+import java.net.ConnectException;
+import java.util.Set;
+import sh.evermind.errors.AuthenticationException;
+import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.InvalidRequestException;
+import sh.evermind.errors.LicenceInactiveException;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.errors.LockNotAcquiredException;
+import sh.evermind.errors.LockNotFoundException;
+import sh.evermind.errors.NotOwnerException;
+import sh.evermind.errors.OutcomeUnknownException;
+import sh.evermind.errors.QuotaExceededException;
+import sh.evermind.errors.RateLimitedException;
+import sh.evermind.errors.UnavailableException;
+
+/**
+ * The reason why a request or a call failed. It becomes an exception in the caller's thread, so
+ * that the stack trace is the caller's.
+ *
+ * @param status the HTTP status, or 0 without a response
+ */
+public record Failure(
+    String code, String message, int status, double retryAfterMs, Throwable cause) {
+  public static final Failure CANCELLED = of("cancelled", "the call was cancelled");
+  public static final Failure CLOSED = of("client_closed", "the client was closed");
+
+  /** A release found the lock gone, after an earlier attempt that probably released it. */
+  public static final Failure ALREADY_RELEASED =
+      new Failure("already_released", "the lock was no longer held", 404, 0, null);
+
+  public static final Failure NOT_UNDERSTOOD =
+      new Failure("not_understood", "the response is not from an Evermind node", 200, 0, null);
+  static final Failure UNANSWERED = of("unreachable", "no node answered in time");
+
+  private static final Set<String> UNAVAILABLE =
+      Set.of("no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster");
+
+  public static Failure of(String code, String message) {
+    return new Failure(code, message, 0, 0, null);
+  }
+
+  public Failure withMessage(String text) {
+    return new Failure(code, text, status, retryAfterMs, cause);
+  }
+
+  public boolean is(String other) {
+    return code.equals(other);
+  }
+
+  /** Returns true if the cluster reports that the grant has ended. */
+  public boolean endsGrant() {
+    return is("not_owner") || is("lock_not_found") || is("grant_ended") || is("force_released");
+  }
+
+  /** Returns true if the call may have taken effect, possibly through an earlier attempt. */
+  public boolean isUnsure() {
+    return status < 400 || status >= 500 || status == 408 || status == 421 || status == 429;
+  }
+
+  /** Returns true if this request had no effect. A proxy's 503 does not prove that. */
+  public boolean hadNoEffect() {
+    return status == 429 || UNAVAILABLE.contains(code) || is("internal") || wasNeverSent();
+  }
+
+  boolean wasNeverSent() {
+    return cause instanceof ConnectException || is("untrusted_certificate");
+  }
+
+  /** Returns true if the connection broke or was refused. */
+  boolean isBroken() {
+    return status == 0 && this != UNANSWERED;
+  }
+
+  /** Returns true if the response is from another server, such as a proxy. */
+  boolean isForeign() {
+    return code.startsWith("http_") || is("not_understood");
+  }
+
+  /** Returns true if the cluster has no record of the client id, or has settled the number. */
+  boolean isForgotten() {
+    return is("client_expired") || is("operation_stale");
+  }
+
+  /** Returns true if another attempt or another node may succeed. */
+  boolean isTemporary() {
+    if (isForeign()) {
+      return status >= 500 || status == 429 || status == 408;
+    }
+    return switch (status) {
+      case 0, 410, 421, 429, 503, 504 -> true;
+      default -> false;
+    };
+  }
+
+  /** Returns a new exception of the class for the code. */
+  public EvermindException toException() {
+    return switch (code) {
+      case "lock_held", "evicted" -> new LockNotAcquiredException(message, code, status, cause);
+      case "not_owner" -> new NotOwnerException(message, code, status, cause);
+      case "lock_not_found" -> new LockNotFoundException(message, code, status, cause);
+      case "lock_lost", "grant_ended", "force_released", "session_not_found" ->
+          new LockLostException(message, code, status, cause);
+      case "unauthorized", "http_401" -> new AuthenticationException(message, code, status, cause);
+      case "quota_exceeded" -> new QuotaExceededException(message, code, status, cause);
+      case "licence_inactive" -> new LicenceInactiveException(message, code, status, cause);
+      case "rate_limited", "limit_reached", "http_429" ->
+          new RateLimitedException(message, code, status, cause);
+      case "outcome_unknown", "http_504" ->
+          new OutcomeUnknownException(message, code, status, cause);
+      case "invalid_request", "body_too_large", "unsupported_media_type", "idempotency_mismatch" ->
+          new InvalidRequestException(message, code, status, cause);
+      default ->
+          UNAVAILABLE.contains(code) || is("unreachable") || code.startsWith("http_5")
+              ? new UnavailableException(message, code, status, cause)
+              : new EvermindException(message, code, status, cause);
+    };
+  }
+}

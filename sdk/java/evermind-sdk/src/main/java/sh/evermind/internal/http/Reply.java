@@ -1,0 +1,70 @@
+package sh.evermind.internal.http;
+
+import com.grack.nanojson.JsonArray;
+import com.grack.nanojson.JsonObject;
+
+/**
+ * The outcome of a request or a call.
+ *
+ * @param json the parsed body, or null
+ * @param failure null after a success
+ * @param sent the moment before the answered request was sent, or null without a response
+ */
+public record Reply(Object json, Failure failure, Moment sent) {
+  public static Reply failed(Failure failure) {
+    return new Reply(null, failure, null);
+  }
+
+  /** Interprets a response, or the result of an operation in a batch. */
+  static Reply of(int status, Object json, double retryAfterMs) {
+    Failure failure = null;
+    if (json instanceof JsonObject body && body.get("code") instanceof String code) {
+      String message = body.getString("message", body.getString("detail", code));
+      failure = new Failure(code, message, status, retryAfterMs, null);
+    } else if (status / 100 != 2) {
+      String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";
+      String message = "HTTP " + status + " without an Evermind error" + hint;
+      failure = new Failure("http_" + status, message, status, retryAfterMs, null);
+    } else if (!(json instanceof JsonObject || json instanceof JsonArray || status == 204)) {
+      failure = Failure.NOT_UNDERSTOOD;
+    }
+    return new Reply(json, failure, null);
+  }
+
+  /** Returns the body, which is empty unless the response had a JSON object. */
+  public JsonObject body() {
+    return json instanceof JsonObject body ? body : new JsonObject();
+  }
+
+  public boolean failedWith(String code) {
+    return failure != null && failure.is(code);
+  }
+
+  /** Turns a success into a failure unless it has these numeric fields. */
+  public Reply requireNumbers(String... names) {
+    for (String name : names) {
+      if (failure == null && !(body().get(name) instanceof Number)) {
+        return failed(Failure.NOT_UNDERSTOOD);
+      }
+    }
+    return this;
+  }
+
+  /** Returns the body of a success, or throws the failure. */
+  public JsonObject orThrow() {
+    if (failure != null) {
+      throw failure.toException();
+    }
+    return body();
+  }
+
+  /** Returns the local deadline of the lease or session that this reply reports. */
+  public Moment deadline() {
+    return sent.deadline(body().getDouble("waited") + body().getDouble("expiresIn"));
+  }
+
+  /** Returns true if an acquire in a batch has to wait, which it can only do as a single request. */
+  boolean isQueued() {
+    return failure == null && body().getBoolean("queued");
+  }
+}

@@ -1,0 +1,151 @@
+package sh.evermind.internal.http;
+
+import com.grack.nanojson.JsonParser;
+import com.grack.nanojson.JsonParserException;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.net.ConnectException;
+import java.net.URI;
+import java.net.http.HttpHeaders;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
+import java.nio.charset.StandardCharsets;
+import java.security.cert.CertificateException;
+import java.util.Optional;
+import java.util.concurrent.Future;
+import java.util.function.Consumer;
+import javax.net.ssl.SSLContext;
+
+/** Sends each request once, and only to the newest cluster that has responded (docs/clients.md). */
+final class Sender {
+  private static final int RESPONSE_BYTES_MAX = 8 << 20;
+
+  private final Loop loop;
+  private final OwnedHttpClient http;
+  private final String authorization;
+  private String clusterId;
+  private long firstToken;
+
+  /** Creates a sender. The API key and the TLS context may be null. */
+  Sender(Loop loop, String apiKey, SSLContext tls) {
+    this.loop = loop;
+    authorization = apiKey == null ? null : "Bearer " + apiKey;
+    http = new OwnedHttpClient(tls, loop.workers());
+  }
+
+  /** Starts a request, and returns the task that cancels it. A reply may still arrive afterwards. */
+  Runnable send(Request request, Consumer<Reply> done) {
+    String cluster = clusterId;
+    // `sendAsync` would complete in the common pool, which starts a thread for each response on
+    // small machines, and which outlives the client.
+    Future<?> task = loop.workers().submit(() -> exchange(request, cluster, done));
+    return () -> task.cancel(true);
+  }
+
+  void close() {
+    http.close();
+  }
+
+  /** Runs in a worker. */
+  private void exchange(Request request, String cluster, Consumer<Reply> done) {
+    Body body = new Body();
+    try {
+      var handler = HttpResponse.BodyHandlers.ofByteArrayConsumer(body);
+      var response = http.client.send(build(request, cluster), handler);
+      HttpHeaders headers = response.headers();
+      double retryAfterMs = 1e3 * number(headers.firstValue("retry-after").orElse(""));
+      Reply reply = Reply.of(response.statusCode(), body.parse(), retryAfterMs);
+      String identity = headers.firstValue("evermind-cluster").orElse("");
+      loop.execute(() -> done.accept(checkCluster(identity, reply)));
+    } catch (IOException | InterruptedException | RuntimeException e) {
+      Failure failure = body.isTooLarge ? Failure.NOT_UNDERSTOOD : failure(request, e);
+      loop.execute(() -> done.accept(Reply.failed(failure)));
+    }
+  }
+
+  private HttpRequest build(Request request, String cluster) {
+    var builder = HttpRequest.newBuilder(URI.create(request.endpoint() + request.path()));
+    if (request.body() != null) {
+      builder.header("Content-Type", "application/json");
+      builder.POST(
+          HttpRequest.BodyPublishers.ofByteArray(request.body().getBytes(StandardCharsets.UTF_8)));
+    }
+    if (authorization != null) {
+      builder.header("Authorization", authorization);
+    }
+    if (cluster != null) {
+      builder.header("Evermind-Cluster", cluster);
+    }
+    if (request.client() != null) {
+      builder.header("Evermind-Client", request.client());
+      builder.header("Evermind-Operation", request.operation());
+    }
+    return builder.build();
+  }
+
+  private Reply checkCluster(String identity, Reply reply) {
+    int slash = identity.indexOf('/');
+    if (slash <= 0) {
+      return reply;
+    }
+    String id = identity.substring(0, slash);
+    long token = number(identity.substring(slash + 1));
+    if (token > firstToken) {
+      clusterId = id;
+      firstToken = token;
+    }
+    // Unless it was refused, the request was sent before the client moved to a newer cluster.
+    boolean isOld = clusterId != null && !id.equals(clusterId);
+    return isOld && !reply.failedWith("wrong_cluster")
+        ? Reply.failed(Failure.of("unreachable", "the response is from an older cluster"))
+        : reply;
+  }
+
+  private static Failure failure(Request request, Exception error) {
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      if (cause instanceof CertificateException) {
+        String message =
+            "the certificate of %s is not trusted: %s; hint: check the host name and EVERMIND_CA_FILE"
+                .formatted(request.endpoint(), cause.getMessage());
+        return new Failure("untrusted_certificate", message, 0, 0, error);
+      }
+    }
+    String why = error instanceof ConnectException ? "failed to connect" : error.toString();
+    String message = "no node answered: " + request.endpoint() + ": " + why;
+    return new Failure("unreachable", message, 0, 0, error);
+  }
+
+  /** Parses a number that is not negative, or returns 0. */
+  private static long number(String text) {
+    try {
+      return text.isEmpty() ? 0 : Math.max(0, Long.parseLong(text));
+    } catch (NumberFormatException e) {
+      return 0;
+    }
+  }
+
+  /** Collects a response of bounded size. */
+  private static final class Body implements Consumer<Optional<byte[]>> {
+    private final ByteArrayOutputStream bytes = new ByteArrayOutputStream();
+    private volatile boolean isTooLarge;
+
+    @Override
+    public void accept(Optional<byte[]> chunk) {
+      chunk.ifPresent(bytes::writeBytes);
+      if (bytes.size() > RESPONSE_BYTES_MAX) {
+        isTooLarge = true;
+        throw new IllegalStateException("the response is too large");
+      }
+    }
+
+    /** Returns the JSON value, or null. */
+    Object parse() {
+      try {
+        return JsonParser.any().from(bytes.toString(StandardCharsets.UTF_8));
+      } catch (JsonParserException | StackOverflowError e) {
+        // The parser is recursive, and does not limit the nesting.
+        return null;
+      }
+    }
+  }
+}

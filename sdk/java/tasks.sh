@@ -1,0 +1,78 @@
+#!/usr/bin/env bash
+# The entry point for CI: tasks.sh lint | test | nightly | driver | format. Needs JDK 17+ and Maven.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+
+repository=$HOME/.m2/repository
+json=$repository/com/grack/nanojson/1.10/nanojson-1.10.jar
+# Short-lived JVMs do not repay the optimizing compiler or a concurrent collector.
+quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData)
+
+maven() {
+  mvn --batch-mode --quiet -Dstyle.color=never -Dmaven.repo.local="$repository" "$@" >&2
+}
+
+# Compiles the client and the sources in the directory $2 into the jar $1, unless it is current.
+# Plain javac takes a fraction of Maven's time.
+build_jar() {
+  local jar=$1 sources sum
+  mapfile -t sources < <(find evermind-sdk/src/main/java/sh "$2" -name '*.java' | sort)
+  sum=$({ java -version 2>&1 && pwd && cat tasks.sh "${sources[@]}"; } | cksum)
+  [[ -f $json ]] || maven --projects evermind-sdk compile
+  [[ -f $jar.sum && $(<"$jar.sum") == "$sum" ]] && return
+  rm -rf "$jar" "$jar".*
+  mkdir -p "$jar.classes"
+  javac "${quick[@]/#/-J}" -encoding UTF-8 -proc:none -XDstringConcat=inline -cp "$json" \
+    -d "$jar.classes" "${sources[@]}" >&2
+  jar "${quick[@]/#/-J}" --create --no-compress --file "$jar" -C "$jar.classes" .
+  echo "$sum" >"$jar.sum"
+}
+
+driver() {
+  local jar=$PWD/target/driver.jar
+  build_jar "$jar" conformance/src/main/java
+  # The JVM's own warnings would go to stdout.
+  local java=(java "${quick[@]}" -Xlog:disable -Xss512k -cp "$jar:$json")
+  # A class data archive more than halves the cost of each start. A call to a closed port loads
+  # most of the classes.
+  if [[ ! -f $jar.jsa ]]; then
+    {
+      echo '{"id":"c","op":"connect","endpoints":["http://127.0.0.1:1"],"apiKey":"k"}'
+      sleep 1
+      echo '[{"id":"a","op":"lock","key":"a"},{"id":"b","op":"lock","key":"b"}]'
+      sleep 1
+      echo '{"id":"e","op":"close"}'
+    } | "${java[@]}" -XX:ArchiveClassesAtExit="$jar.jsa" sh.evermind.Driver >/dev/null
+  fi
+  printf '%s\n' "${java[@]}" -XX:SharedArchiveFile="$jar.jsa" sh.evermind.Driver
+}
+
+run_tests() {
+  rm -rf ./*/target/surefire-reports
+  maven test "$@"
+  awk '/^Tests run:/ { run += $3; failed += $5 + $7; skipped += $9 }
+    END { printf "%d passed, %d failed, %d skipped\n", run - failed - skipped, failed, skipped
+      exit run == 0 || skipped > 0 }' ./*/target/surefire-reports/*.txt
+}
+
+case ${1:-} in
+  lint) maven spotless:check test-compile ;;
+  format) maven spotless:apply ;;
+  test) run_tests ;;
+  nightly)
+    maven --projects evermind-sdk,evermind-junit package javadoc:javadoc
+    # Java 21 and later stop the HTTP client in another way.
+    newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
+    newest=${EVERMIND_NEWEST_JAVA:-$newest}
+    if [[ ! -x $newest ]]; then
+      echo "Java 21 or later was not found; hint: set EVERMIND_NEWEST_JAVA to its bin/java" >&2
+      exit 1
+    fi
+    run_tests -Djvm="$newest"
+    ;;
+  driver) driver ;;
+  *)
+    echo "usage: $0 lint | test | nightly | driver | format" >&2
+    exit 2
+    ;;
+esac
