@@ -1,0 +1,15 @@
+module evermind.sh/evermind/integrations/evermindcron
+
+go 1.23
+
+require (
+	evermind.sh/evermind v0.1.0
+	github.com/go-co-op/gocron/v2 v2.23.2
+	github.com/google/uuid v1.6.0
+	github.com/jonboulle/clockwork v0.5.0
+	go.uber.org/goleak v1.3.0
+)
+
+require github.com/robfig/cron/v3 v3.0.1 // indirect
+
+replace evermind.sh/evermind => ../..

@@ -1,0 +1,89 @@
+// Package evermindcron lets several gocron schedulers share their jobs through Evermind.
+//
+// With a [Locker], each run of a job goes to the scheduler that asks first. With an [Elector], one
+// scheduler runs all jobs until it fails.
+package evermindcron
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind"
+	"github.com/go-co-op/gocron/v2"
+)
+
+// defaultLease is the same as the client's.
+const defaultLease = 10 * time.Second
+
+// Locker is a [gocron.Locker]. It locks the job's name, and renews the lease while the job runs. It
+// is safe for concurrent use.
+type Locker struct {
+	client  *evermind.Client
+	minHold time.Duration
+	options []evermind.Option
+	running sync.Map // job name → *evermind.Lock
+}
+
+var _ gocron.Locker = (*Locker)(nil)
+
+// NewLocker returns a Locker that keeps each lock for at least minHold, 1 s to 12 h, even if the job
+// returns earlier or its process crashes. Otherwise a scheduler whose clock is behind would find the
+// lock free, and run a short job again.
+//
+// A tick runs at most once if the schedulers reach it within minHold/2 of each other. Choose minHold
+// well below the job's interval: a tick is skipped while the lock is held.
+//
+// The options apply to every lock, for example [evermind.WithOwner]. The lease is always minHold or
+// 10 s, whichever is longer.
+func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermind.Option) (*Locker, error) {
+	switch {
+	case client == nil:
+		return nil, fmt.Errorf("%w: a locker needs a client", evermind.ErrInvalid)
+	case minHold < time.Second || minHold > 12*time.Hour:
+		return nil, fmt.Errorf("%w: minHold must be 1 s to 12 h, not %v; use half the job's interval", evermind.ErrInvalid, minHold)
+	}
+	// A delayed release never outlasts the lease, so the lease must cover minHold.
+	options = append(slices.Clone(options), evermind.WithLease(max(minHold, defaultLease)))
+	return &Locker{client: client, minHold: minHold, options: options}, nil
+}
+
+// Lock acquires the lock of a job without waiting. It fails with [evermind.ErrNotAcquired] if the
+// lock is held, and with [context.DeadlineExceeded] if the cluster has not responded within
+// minHold/2. After any error, gocron skips the run and calls the job's AfterLockError listener.
+func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
+	// A request that is retried for longer could succeed after another scheduler's run of this tick.
+	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
+	defer cancel()
+	lock, err := l.client.TryLock(ctx, job, l.options...)
+	if err != nil {
+		return nil, err
+	}
+	l.running.Store(job, lock)
+	return &run{locker: l, job: job, lock: lock, heldUntil: time.Now().Add(l.minHold)}, nil
+}
+
+// Held returns the lock of a job that runs in this process, or nil. gocron does not stop a job whose
+// lock is lost, so call Held at the start of the job, and use the lock's Context and Token.
+func (l *Locker) Held(job string) *evermind.Lock {
+	value, _ := l.running.Load(job)
+	lock, _ := value.(*evermind.Lock)
+	return lock
+}
+
+// A run is one execution of a job.
+type run struct {
+	locker    *Locker
+	job       string
+	lock      *evermind.Lock
+	heldUntil time.Time
+}
+
+// Unlock returns at once: the cluster keeps the lock for the rest of the minimum hold time.
+func (r *run) Unlock(ctx context.Context) error {
+	// If this lock was lost, a later run may have replaced it.
+	r.locker.running.CompareAndDelete(r.job, r.lock)
+	return r.lock.UnlockAfter(ctx, max(0, time.Until(r.heldUntil)))
+}

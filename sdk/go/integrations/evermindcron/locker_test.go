@@ -1,0 +1,103 @@
+package evermindcron_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	"evermind.sh/evermind"
+	"evermind.sh/evermind/integrations/evermindcron"
+)
+
+func newLocker(t *testing.T, minHold time.Duration) *evermindcron.Locker {
+	locker, err := evermindcron.NewLocker(server.Client(t), minHold)
+	must(t, err)
+	return locker
+}
+
+func TestEachTickRunsOnce(t *testing.T) {
+	job := newKey(t)
+	var all []*scheduler
+	for range 4 {
+		all = append(all, start(t, newLocker(t, 30*time.Minute), nil, func() {}, job))
+	}
+	for range 5 {
+		equal(t, "runs of three schedulers", tick(all[:3]...), 1)
+		equal(t, "runs of a scheduler whose clock is behind", tick(all[3]), 0)
+		if left := holder(t, job).ExpiresIn; left < 25*time.Minute || left > 30*time.Minute {
+			t.Fatalf("the lock is held for another %v", left)
+		}
+		// This stands in for the rest of the hour.
+		server.ForceRelease(t, job)
+		all = append(all[1:], all[0])
+	}
+}
+
+func TestLockIsFreeAfterTheMinimumHold(t *testing.T) {
+	job := newKey(t)
+	const minHold = 3 * time.Second
+	a := start(t, newLocker(t, minHold), nil, func() {}, job)
+	b := start(t, newLocker(t, minHold), nil, func() {}, job)
+	before := time.Now()
+	a.tickUntilRun()
+	b.tickUntilRun()
+	if elapsed := time.Since(before); elapsed < minHold {
+		t.Errorf("the job ran again after %v", elapsed)
+	}
+}
+
+func TestLongJobKeepsItsLock(t *testing.T) {
+	job := newKey(t)
+	const minHold, lease = 8 * time.Second, 10 * time.Second
+	locker := newLocker(t, minHold)
+	started, finish := make(chan *evermind.Lock, 1), make(chan struct{})
+	a := start(t, locker, nil, func() { started <- locker.Held(job); <-finish }, job)
+	b := start(t, newLocker(t, minHold), nil, func() {}, job)
+	a.advance()
+	lock := receive(t, started)
+	for since := time.Now(); time.Since(since) < lease+time.Second; time.Sleep(time.Second) {
+		equal(t, "runs of the other scheduler", tick(b), 0)
+	}
+	equal(t, "runs that overlap in one scheduler", tick(a), 0)
+	equal(t, "token", holder(t, job).Token, lock.Token())
+	must(t, context.Cause(lock.Context()))
+
+	close(finish)
+	equal(t, "runs", a.runs(), 1)
+	equal(t, "lock after the run", locker.Held(job), nil)
+	// The minimum hold counts from the start of the job.
+	equal(t, "runs of the next tick", tick(b), 1)
+}
+
+func TestUnresponsiveClusterSkipsTheTick(t *testing.T) {
+	job := newKey(t)
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer silent.Close()
+	client, err := evermind.New(evermind.Config{APIKey: "key", Endpoints: []string{"http://" + silent.Addr().String()}})
+	must(t, err)
+	defer client.Close()
+	locker, err := evermindcron.NewLocker(client, time.Second)
+	must(t, err)
+	// The client alone would retry for 30 s.
+	before := time.Now()
+	_, err = locker.Lock(context.Background(), job)
+	if !errors.Is(err, context.DeadlineExceeded) || time.Since(before) > 20*time.Second {
+		t.Errorf("Lock returned %v after %v", err, time.Since(before))
+	}
+}
+
+func TestWrongArguments(t *testing.T) {
+	client := server.Client(t)
+	_, noClient := evermindcron.NewLocker(nil, time.Minute)
+	_, noUnit := evermindcron.NewLocker(client, 30)
+	_, tooLong := evermindcron.NewLocker(client, 24*time.Hour)
+	_, noKey := evermindcron.NewElector(client, "")
+	for i, err := range []error{noClient, noUnit, tooLong, noKey} {
+		if !errors.Is(err, evermind.ErrInvalid) {
+			t.Errorf("call %d returned %v", i, err)
+		}
+	}
+}
