@@ -1,0 +1,174 @@
+// Package evermindk8s runs the leader election of client-go and controller-runtime on Evermind.
+//
+// [Lock] replaces the Lease object, so the candidates can be in different Kubernetes clusters, or
+// in none. The Evermind cluster decides when a lease has expired, and each term of a leader has a
+// fencing token.
+package evermindk8s
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+)
+
+// Lock is a [resourcelock.Interface] on an Evermind lock. Give each LeaderElector its own Lock. The
+// elector may be run again after it has stopped.
+//
+// The lease is the elector's LeaseDuration, rounded down to seconds: 1 s to 1 h. Keep RetryPeriod +
+// RenewDeadline below 90 % of the lease, as the defaults do. Otherwise a leader that is cut off
+// outlasts its lease, and only the context of [Lock.Term] stops it in time.
+//
+// Coordinated leader election is not supported, and LeaderTransitions is not stored.
+type Lock struct {
+	client   *evermind.Client
+	key      string
+	identity string
+
+	mu sync.Mutex
+	// term is set until the elector stops leading, even if the grant ends earlier. The elector
+	// takes any successful write for a renewal, so a second grant would hide the loss of the first.
+	term *term
+}
+
+var _ resourcelock.Interface = (*Lock)(nil)
+
+// NewLock returns the lock for one candidate in the election named key. The identity, 1 to 128
+// bytes, is shown as the lock's owner. The client's API key needs the permissions acquire and read.
+func NewLock(client *evermind.Client, key, identity string) (*Lock, error) {
+	switch {
+	case client == nil || key == "":
+		return nil, fmt.Errorf("%w: an election needs a client and a key", evermind.ErrInvalid)
+	case identity == "" || len(identity) > 128:
+		return nil, fmt.Errorf("%w: the identity must have 1 to 128 bytes; use the pod's name", evermind.ErrInvalid)
+	}
+	return &Lock{client: client, key: key, identity: identity}, nil
+}
+
+// Term returns a context for the leader's work, and the fencing token to send with its writes.
+//
+// The context ends with parent or with the current term. If the lease expired or the cluster refused
+// a renewal, the cause matches [evermind.ErrLockLost]; the elector itself goes on for up to
+// RenewDeadline. If this candidate is not the leader, the context has ended and the token is 0.
+func (l *Lock) Term(parent context.Context) (context.Context, int64) {
+	ctx, cancel := context.WithCancelCause(parent)
+	t := l.current()
+	if t == nil {
+		cancel(errNotLeading)
+		return ctx, 0
+	}
+	if t.ctx.Err() != nil {
+		cancel(context.Cause(t.ctx))
+		return ctx, 0
+	}
+	stop := context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })
+	context.AfterFunc(ctx, func() { stop() })
+	return ctx, t.token
+}
+
+// Get returns the record of the lock's holder, or a Kubernetes NotFound error if the lock is free.
+// A leader gets its own record, or the error of its last renewal, without a request.
+func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	if t := l.current(); t != nil {
+		// With ReleaseOnCancel, an elector that failed to renew calls Get and Update before it
+		// cancels the leader's work. A request that hangs here would let the work outlast the
+		// lease, and a release would admit the next leader too early. An error prevents both.
+		if err := t.failure(); err != nil {
+			return nil, nil, err
+		}
+		return record(l.identity, t.grant.Remaining(), time.Since(t.started))
+	}
+	holder, err := l.client.Get(ctx, l.key)
+	if errors.Is(err, evermind.ErrNotFound) {
+		return nil, nil, apierrors.NewNotFound(schema.GroupResource{Group: "evermind.sh", Resource: "locks"}, l.key)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	name := holder.Owner
+	if name == "" || name == l.identity {
+		// The elector would take these names for a free lock, and for its own.
+		name = fmt.Sprintf("%s#%d", name, holder.Token)
+	}
+	return record(name, holder.ExpiresIn, holder.HeldFor)
+}
+
+// Create is the same as [Lock.Update]: an Evermind lock exists only while it is held.
+func (l *Lock) Create(ctx context.Context, ler resourcelock.LeaderElectionRecord) error {
+	return l.Update(ctx, ler)
+}
+
+// Update acquires the lock without waiting, or renews its lease, or releases it if the record has no
+// holder. It fails with [evermind.ErrNotAcquired] if the lock has another holder. Once a term is
+// lost, it fails with [evermind.ErrLockLost] until the elector has stopped leading.
+func (l *Lock) Update(ctx context.Context, ler resourcelock.LeaderElectionRecord) error {
+	t := l.current()
+	if ler.HolderIdentity == "" {
+		if t == nil {
+			return nil
+		}
+		return t.release(ctx)
+	}
+	// The bound leaves room below the server's 24 h for extensions whose response was lost.
+	lease := time.Duration(ler.LeaseDurationSeconds) * time.Second
+	if lease < time.Second || lease > time.Hour {
+		return fmt.Errorf("%w: LeaseDuration must be 1 s to 1 h", evermind.ErrInvalid)
+	}
+	if t != nil {
+		return t.renew(ctx, lease)
+	}
+	t, err := beginTerm(ctx, l.client, l.key, l.identity, lease)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.term = t
+	return nil
+}
+
+// RecordEvent ends the term when the elector reports that it has stopped leading. A wrapper of Lock
+// must forward this call. No Kubernetes Event is created.
+func (l *Lock) RecordEvent(event string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if event == "stopped leading" && l.term != nil {
+		l.term.end(errNotLeading)
+		l.term = nil
+	}
+}
+
+// Identity returns the candidate's identity.
+func (l *Lock) Identity() string { return l.identity }
+
+// Describe returns the name of the lock in the elector's log.
+func (l *Lock) Describe() string { return "evermind/" + l.key }
+
+func (l *Lock) current() *term {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.term
+}
+
+// record describes a holder as just renewed. The elector attempts a takeover if the bytes stay the
+// same for LeaseDurationSeconds. They change every second, so it waits until the lock is free.
+func record(holder string, left, held time.Duration) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	now := time.Now()
+	ler := &resourcelock.LeaderElectionRecord{
+		HolderIdentity:       holder,
+		LeaseDurationSeconds: max(1, int(math.Ceil(left.Seconds()))),
+		AcquireTime:          metav1.NewTime(now.Add(-held)),
+		RenewTime:            metav1.NewTime(now),
+	}
+	raw, err := json.Marshal(ler)
+	return ler, raw, err
+}
