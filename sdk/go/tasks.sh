@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Usage: tasks.sh lint|test|nightly|driver. The tests take the server from EVERMIND_BIN, or PATH.
+# Usage: tasks.sh lint|test|nightly|driver|counter. The tests take the server from EVERMIND_BIN, or PATH.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 # The modules of `lint` and `test`, and the modules that take too long to compile for them.
-modules=(. tests)
-nightly_modules=()
+modules=(. tests integrations/evermindcron)
+nightly_modules=(examples/fencing integrations/evermindk8s)
 
 # Runs the tests of modules with the race detector, and prints the counts last.
 run_tests() {
@@ -31,7 +31,10 @@ case "${1:-}" in
     # With -race, the tests reuse the packages that vet has compiled.
     for module in "${modules[@]}"; do go -C "$module" vet -race ./...; done
     ;;
-  test) run_tests "${modules[@]}" ;;
+  test)
+    echo "not run: ${nightly_modules[*]} (slow to compile); run sdk/go/tasks.sh nightly"
+    run_tests "${modules[@]}"
+    ;;
   nightly)
     for system in darwin windows; do GOOS=$system go vet . ./evermindtest; done
     for module in "${nightly_modules[@]}"; do go -C "$module" vet -race ./...; done
@@ -41,8 +44,12 @@ case "${1:-}" in
     go build -o internal/conformance/driver ./internal/conformance
     echo "$PWD/internal/conformance/driver"
     ;;
+  counter)
+    go -C examples/fencing build -o worker/worker ./worker
+    echo "$PWD/examples/fencing/worker/worker"
+    ;;
   *)
-    echo "usage: $0 lint|test|nightly|driver" >&2
+    echo "usage: $0 lint|test|nightly|driver|counter" >&2
     exit 2
     ;;
 esac

@@ -22,6 +22,7 @@
     <module>evermind-junit</module>
     <module>conformance</module>
     <module>examples</module>
+    <module>fencing</module>
     <module>tests</module>
   </modules>
 

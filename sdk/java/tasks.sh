@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The entry point for CI: tasks.sh lint | test | nightly | driver | format. Needs JDK 17+ and Maven.
+# The entry point for CI: tasks.sh lint | test | nightly | driver | counter | format. Needs JDK 17+ and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -47,6 +47,14 @@ driver() {
   printf '%s\n' "${java[@]}" -XX:SharedArchiveFile="$jar.jsa" sh.evermind.Driver
 }
 
+counter() {
+  local jar=$PWD/target/counter.jar
+  local jdbc=$repository/org/postgresql/postgresql/42.7.15/postgresql-42.7.15.jar
+  [[ -f $jdbc ]] || maven --projects fencing --also-make test-compile
+  build_jar "$jar" fencing/src/main/java
+  printf '%s\n' java "${quick[@]}" -Xlog:disable -cp "$jar:$json:$jdbc" fencing.Worker
+}
+
 run_tests() {
   rm -rf ./*/target/surefire-reports
   maven test "$@"
@@ -71,8 +79,9 @@ case ${1:-} in
     run_tests -Djvm="$newest"
     ;;
   driver) driver ;;
+  counter) counter ;;
   *)
-    echo "usage: $0 lint | test | nightly | driver | format" >&2
+    echo "usage: $0 lint | test | nightly | driver | counter | format" >&2
     exit 2
     ;;
 esac

@@ -39,6 +39,8 @@ def contend(workers, cluster, paused):
             task.add_done_callback(lambda _: done.set())
         try:
             await_progress()
+            # Most increments happen here, because the faults stall the lock.
+            done.wait(1)
             with cluster.without_leader():
                 await_progress()
             # This pause begins at any point: in the queue, in a statement, or in the release.

@@ -1,0 +1,31 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>sh.evermind</groupId>
+    <artifactId>evermind-parent</artifactId>
+    <version>0.1.0</version>
+  </parent>
+
+  <artifactId>evermind-fencing</artifactId>
+  <description>An example of fencing in PostgreSQL. Not published.</description>
+
+  <properties>
+    <maven.install.skip>true</maven.install.skip>
+    <maven.deploy.skip>true</maven.deploy.skip>
+  </properties>
+
+  <dependencies>
+    <dependency>
+      <groupId>sh.evermind</groupId>
+      <artifactId>evermind-sdk</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.postgresql</groupId>
+      <artifactId>postgresql</artifactId>
+      <version>42.7.15</version>
+      <scope>runtime</scope>
+    </dependency>
+  </dependencies>
+</project>
