@@ -211,6 +211,9 @@ func (l *Lock) FenceFrom() int64 { return l.grant.FenceFrom }
 // String describes the lock without its uuid.
 func (l *Lock) String() string { return fmt.Sprintf("lock %q with token %d", l.Key(), l.Token()) }
 
+// GoString keeps the uuid out of the format %#v.
+func (l *Lock) GoString() string { return l.String() }
+
 // Context returns a context that is cancelled when the lock is unlocked or may be lost. After a loss,
 // its [context.Cause] matches [ErrLockLost]. It has the values of the context of the acquire.
 //

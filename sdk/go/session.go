@@ -100,6 +100,9 @@ func (s *Session) Do(ctx context.Context, key string, fn func(context.Context, *
 // String returns the public name, such as "ses_7", which "evermind session list" shows.
 func (s *Session) String() string { return s.name }
 
+// GoString keeps the session's secret id out of the format %#v.
+func (s *Session) GoString() string { return s.name }
+
 // Context returns a context that is cancelled when the session is closed or may have expired. Its
 // [context.Cause] then matches [ErrLockLost].
 func (s *Session) Context() context.Context { return s.ctx }

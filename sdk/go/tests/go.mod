@@ -1,0 +1,10 @@
+module evermind.sh/evermind/tests
+
+go 1.23
+
+require (
+	evermind.sh/evermind v0.1.0
+	go.uber.org/goleak v1.3.0
+)
+
+replace evermind.sh/evermind => ../
