@@ -1,4 +1,4 @@
-//! A read-modify-write in PostgreSQL that stays correct if the holder is paused beyond its lease.
+//! A read-modify-write in Postgres that stays correct if the holder is paused beyond its lease.
 //!
 //! ```sql
 //! CREATE TABLE counters (

@@ -1,4 +1,4 @@
-//! Guards a row of PostgreSQL with a fencing token: see `counter.rs`. This file runs that example
+//! Guards a row of Postgres with a fencing token: see `counter.rs`. This file runs that example
 //! for `tests/counter`, whose README has the protocol.
 
 mod counter;

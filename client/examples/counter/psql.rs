@@ -1,4 +1,4 @@
-//! A connection to PostgreSQL through `psql`, so that this crate needs no database driver.
+//! A connection to Postgres through `psql`, so that this crate needs no database driver.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
