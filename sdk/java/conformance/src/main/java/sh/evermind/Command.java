@@ -51,7 +51,8 @@ record Command(JsonObject fields) {
       terms =
           switch (name) {
             case "lease" -> terms.withLease(time(name));
-            case "wait" -> fields.isNumber(name) ? terms.withWait(time(name)) : terms.withUnlimitedWait();
+            case "wait" ->
+                fields.isNumber(name) ? terms.withWait(time(name)) : terms.withUnlimitedWait();
             case "uuid" -> terms.withUuid(text(name));
             case "mode" -> terms.shared();
             case "limit" -> terms.semaphore(fields.getInt(name));
@@ -105,7 +106,8 @@ record Command(JsonObject fields) {
       case "RateLimitedException" -> "rate_limited";
       case "UnavailableException" -> "unavailable";
       case "OutcomeUnknownException" -> "unknown_outcome";
-      case "InvalidRequestException", "IllegalArgumentException", "IllegalStateException" -> "invalid";
+      case "InvalidRequestException", "IllegalArgumentException", "IllegalStateException" ->
+          "invalid";
       case "InterruptedException" -> "cancelled";
       case "RoutineException" -> "routine";
       default -> "other";

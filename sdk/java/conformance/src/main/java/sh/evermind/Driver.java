@@ -134,18 +134,22 @@ public final class Driver {
   }
 
   private void lock(Command command) throws Exception {
-    Locker locker = command.text("session") == null ? evermind : sessions.get(command.text("session"));
+    Locker locker =
+        command.text("session") == null ? evermind : sessions.get(command.text("session"));
     if (command.text("inside") != null) {
       // The outer routine acquires the lock and hands it over, because it may end first.
       CompletableFuture<HeldLock> inner = new CompletableFuture<>();
-      holders.get(command.text("inside")).inbox().add(
-          () -> {
-            try {
-              inner.complete(locker.lock(command.terms()));
-            } catch (InterruptedException | RuntimeException e) {
-              inner.completeExceptionally(e);
-            }
-          });
+      holders
+          .get(command.text("inside"))
+          .inbox()
+          .add(
+              () -> {
+                try {
+                  inner.complete(locker.lock(command.terms()));
+                } catch (InterruptedException | RuntimeException e) {
+                  inner.completeExceptionally(e);
+                }
+              });
       guard(command, inner.get());
       return;
     }
@@ -202,7 +206,9 @@ public final class Driver {
   private void watch(Command command) throws InterruptedException {
     String key = command.text("key");
     WatchRequest request =
-        key != null ? WatchRequest.key(key) : WatchRequest.prefix(command.fields().getString("prefix", ""));
+        key != null
+            ? WatchRequest.key(key)
+            : WatchRequest.prefix(command.fields().getString("prefix", ""));
     request = command.fields().getBoolean("snapshot") ? request.withSnapshot() : request;
     request = command.text("after") == null ? request : request.after(command.text("after"));
     LockWatcher watcher = evermind.watch(request);

@@ -9,6 +9,7 @@ import java.util.Objects;
 import java.util.Optional;
 import javax.net.ssl.SSLContext;
 import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotAcquiredException;
 import sh.evermind.errors.LockNotFoundException;
 import sh.evermind.errors.NotOwnerException;
@@ -100,7 +101,8 @@ public final class Evermind extends Locker implements AutoCloseable {
   }
 
   /**
-   * Acquires a lock for one lease, which is not renewed. Prefer {@link #lock(LockRequest)}.
+   * Acquires a lock for one lease, which is not renewed. Prefer {@link #lock(LockRequest)}. Check
+   * {@link Grant#remaining}: after a slow response it may already be zero.
    *
    * <p>After an interrupt or a failure the client releases a possible grant in the background,
    * unless the request has a uuid, which may have held the lock before.
@@ -110,7 +112,8 @@ public final class Evermind extends Locker implements AutoCloseable {
   public Grant acquire(LockRequest request) throws InterruptedException {
     double waitMs = Objects.requireNonNullElse(request.waitMs, DEFAULT_WAIT_MS);
     List<String> keys = request.keys(core.prefix);
-    var acquisition = new Acquisition(core, null, keys, request.fields, waitMs, request.uuid, false);
+    var acquisition =
+        new Acquisition(core, null, keys, request.fields, waitMs, request.uuid, false);
     Reply reply = core.await(acquisition::start);
     reply.orThrow();
     return new Grant(acquisition, reply);
@@ -123,6 +126,7 @@ public final class Evermind extends Locker implements AutoCloseable {
    * @return the time for which the lease is now certain to last
    * @throws LockNotFoundException if the lock is free
    * @throws NotOwnerException if the uuid does not hold the lock
+   * @throws LockLostException if the grant was force-released, or ended during the call
    * @throws OutcomeUnknownException if the lease may or may not have been extended
    */
   public Duration extend(String key, String uuid, Duration by) throws InterruptedException {
@@ -141,6 +145,7 @@ public final class Evermind extends Locker implements AutoCloseable {
    * @param key any key of the grant, without the client's prefix
    * @throws LockNotFoundException if the lock is free
    * @throws NotOwnerException if another uuid holds the lock
+   * @throws LockLostException if the grant was force-released
    */
   public void release(String key, String uuid) throws InterruptedException {
     release(key, uuid, Duration.ZERO);

@@ -60,7 +60,8 @@ public final class EvermindLock implements Lock {
   /** Acquires the lock if it is free, which takes one request to the cluster. */
   @Override
   public boolean tryLock() {
-    return reenter() || enterIfPresent(locker.tryLockUninterruptibly(request.withWait(Duration.ZERO)));
+    return reenter()
+        || enterIfPresent(locker.tryLockUninterruptibly(request.withWait(Duration.ZERO)));
   }
 
   /** Waits for the lock for at most this time. Retries during an outage can add about 30 s. */

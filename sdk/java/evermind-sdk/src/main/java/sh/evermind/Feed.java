@@ -123,7 +123,8 @@ final class Feed implements LockWatcher {
         () -> {
           Call call = Call.get(path, query);
           boolean isPoll = query.containsKey("after");
-          Reply reply = core.call(isPoll ? call.longPoll(POLL_MS, POLL_LATE_MS) : call.hedgeAfter(1_000));
+          Reply reply =
+              core.call(isPoll ? call.longPoll(POLL_MS, POLL_LATE_MS) : call.hedgeAfter(1_000));
           return reply.failedWith(absent) ? null : reply.orThrow();
         });
   }

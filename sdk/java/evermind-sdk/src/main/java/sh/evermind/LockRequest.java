@@ -101,9 +101,12 @@ public final class LockRequest {
     return with("fifo", true);
   }
 
-  /** Ends the lock this long after its grant, even if its holder still renews it: at least 1 ms. */
+  /**
+   * Ends the lock this long after its grant, even if its holder still renews it: at least the
+   * lease, and at most 24 h.
+   */
   public LockRequest withMaxHold(Duration maxHold) {
-    return with("maxHold", Arguments.millis("maxHold", maxHold, 1, Long.MAX_VALUE));
+    return with("maxHold", Arguments.millis("maxHold", maxHold, 1, Arguments.DAY_MS));
   }
 
   /**

@@ -117,7 +117,9 @@ public abstract sealed class Locker permits Evermind, Session {
     return held(acquisition, core.awaitUninterruptibly(acquisition::startAndKeep));
   }
 
-  /** Acquires a lock if it is free within the request's wait, and preserves the interrupt status. */
+  /**
+   * Acquires a lock if it is free within the request's wait, and preserves the interrupt status.
+   */
   final Optional<HeldLock> tryLockUninterruptibly(LockRequest request) {
     Acquisition acquisition = prepare(request, 0);
     return unlessRefused(acquisition, core.awaitUninterruptibly(acquisition::startAndKeep));

@@ -1,6 +1,10 @@
 package sh.evermind.errors;
 
-/** The lock or session was held, but is or may be lost ({@code lock_lost}, {@code grant_ended}, {@code force_released}, {@code session_not_found}). The last work under the lock may have overlapped with another holder. */
+/**
+ * The lock or session was held, but is or may be lost ({@code lock_lost}, {@code grant_ended},
+ * {@code force_released}, {@code session_not_found}). The last work under the lock may have
+ * overlapped with another holder.
+ */
 public final class LockLostException extends EvermindException {
   private static final long serialVersionUID = 1;
 

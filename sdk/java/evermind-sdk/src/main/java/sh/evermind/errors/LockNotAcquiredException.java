@@ -1,6 +1,9 @@
 package sh.evermind.errors;
 
-/** The lock was still held when the wait timed out ({@code lock_held}), or an operator evicted the waiter ({@code evicted}: do not retry automatically). */
+/**
+ * The lock was still held when the wait timed out ({@code lock_held}), or an operator evicted the
+ * waiter ({@code evicted}: do not retry automatically).
+ */
 public final class LockNotAcquiredException extends EvermindException {
   private static final long serialVersionUID = 1;
 

@@ -1,6 +1,8 @@
 package sh.evermind.errors;
 
-/** The lock is free: it was never acquired, was released, or has expired ({@code lock_not_found}). */
+/**
+ * The lock is free: it was never acquired, was released, or has expired ({@code lock_not_found}).
+ */
 public final class LockNotFoundException extends EvermindException {
   private static final long serialVersionUID = 1;
 

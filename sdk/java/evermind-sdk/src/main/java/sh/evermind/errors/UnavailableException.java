@@ -1,6 +1,9 @@
 package sh.evermind.errors;
 
-/** The cluster is unavailable, and retries did not help. With the code {@code unreachable} no node responded, and the request may have taken effect. */
+/**
+ * The cluster is unavailable, and retries did not help. With the code {@code unreachable} no node
+ * responded, and the request may have taken effect.
+ */
 public final class UnavailableException extends EvermindException {
   private static final long serialVersionUID = 1;
 

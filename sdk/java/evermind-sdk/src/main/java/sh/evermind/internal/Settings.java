@@ -108,7 +108,8 @@ public final class Settings {
   private static String parseEndpoint(String url) {
     if (!isEndpoint(url)) {
       // A password must not get into a log.
-      String shown = url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@").replaceFirst("(?s)\\?.*", "?...");
+      String shown =
+          url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@").replaceFirst("(?s)\\?.*", "?...");
       throw new IllegalArgumentException(
           "invalid endpoint \"" + shown + "\"; hint: use http://host:port or https://host:port");
     }

@@ -190,7 +190,8 @@ final class Failover {
     gone = failure.status() == 410 ? reply : gone;
     untrusted = failure.is("untrusted_certificate") ? untrusted + 1 : 0;
     // A pending request may be at a node that still has the events.
-    boolean isGone = gone != null && tries >= endpoints.count() && attempts.stream().noneMatch(Attempt::isOpen);
+    boolean isGone =
+        gone != null && tries >= endpoints.count() && attempts.stream().noneMatch(Attempt::isOpen);
     long turn = endpoints.after(newer.turn);
     endpoints.leave(newer.turn);
     boolean hadNoEffect = failure.hadNoEffect() || failure.is("client_expired");
@@ -212,7 +213,7 @@ final class Failover {
     if (delayMs < 0 || isGone || untrusted >= endpoints.count() || (call.isOnce && !hadNoEffect)) {
       finish(gone == null ? reply : gone);
     } else {
-      Loop.log().log(Level.DEBUG, "retrying {0}: {1}", newer.request, failure.message());
+      transport.loop.logLater(Level.DEBUG, "retrying " + newer.request + ": " + failure.message());
       next = transport.loop.after(delayMs, () -> send(turn));
     }
   }
@@ -234,7 +235,9 @@ final class Failover {
       leastMs = Math.min(Math.min(Math.max(leastMs, 1_000), HOLD_OFF_POLL_MS), waitsUntil - now);
       window = null;
       backoff.reset();
-    } else if (isWaiting && (failure.isForeign() || failure.isBroken()) && ageMs >= WAITING_MIN_MS) {
+    } else if (isWaiting
+        && (failure.isForeign() || failure.isBroken())
+        && ageMs >= WAITING_MIN_MS) {
       backoff.reset();
       backoff.troubledSince(now);
     }

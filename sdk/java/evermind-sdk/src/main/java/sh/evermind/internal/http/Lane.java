@@ -143,7 +143,11 @@ final class Lane {
     String number =
         request.client() == null
             ? ""
-            : ",\"client\":\"" + request.client() + "\",\"operation\":\"" + request.operation() + '"';
+            : ",\"client\":\""
+                + request.client()
+                + "\",\"operation\":\""
+                + request.operation()
+                + '"';
     String op = OPERATIONS.get(request.path());
     return "{\"op\":\"" + op + "\",\"body\":" + request.body() + number + "}";
   }

@@ -9,6 +9,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -54,8 +55,22 @@ public final class Loop {
     return timer;
   }
 
-  /** Returns the pool for tasks that may block. */
-  public ExecutorService workers() {
+  /** Runs a task that may block in a worker. Returns false if no thread can be started for it. */
+  public boolean offload(Runnable task) {
+    try {
+      workers.execute(task);
+      return true;
+    } catch (RejectedExecutionException | OutOfMemoryError e) {
+      return false;
+    }
+  }
+
+  /** Logs a message in a worker, because the application's handlers may block. */
+  public void logLater(Level level, String message) {
+    offload(() -> log().log(level, message));
+  }
+
+  ExecutorService workers() {
     return workers;
   }
 

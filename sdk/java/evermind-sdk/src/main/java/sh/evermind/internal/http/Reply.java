@@ -63,7 +63,9 @@ public record Reply(Object json, Failure failure, Moment sent) {
     return sent.deadline(body().getDouble("waited") + body().getDouble("expiresIn"));
   }
 
-  /** Returns true if an acquire in a batch has to wait, which it can only do as a single request. */
+  /**
+   * Returns true if an acquire in a batch has to wait, which it can only do as a single request.
+   */
   boolean isQueued() {
     return failure == null && body().getBoolean("queued");
   }

@@ -12,7 +12,7 @@ import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.security.cert.CertificateException;
 import java.util.Optional;
-import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 
@@ -33,12 +33,18 @@ final class Sender {
     http = new OwnedHttpClient(tls, loop.workers());
   }
 
-  /** Starts a request, and returns the task that cancels it. A reply may still arrive afterwards. */
+  /**
+   * Starts a request, and returns the task that cancels it. A reply may still arrive afterwards.
+   */
   Runnable send(Request request, Consumer<Reply> done) {
     String cluster = clusterId;
     // `sendAsync` would complete in the common pool, which starts a thread for each response on
     // small machines, and which outlives the client.
-    Future<?> task = loop.workers().submit(() -> exchange(request, cluster, done));
+    FutureTask<Void> task = new FutureTask<>(() -> exchange(request, cluster, done), null);
+    if (!loop.offload(task)) {
+      Failure failure = Failure.of("unreachable", "failed to start a thread for the request");
+      loop.execute(() -> done.accept(Reply.failed(failure)));
+    }
     return () -> task.cancel(true);
   }
 

@@ -130,7 +130,8 @@ public final class Acquisition {
     Reply reply = raw.requireNumbers("expiresIn", "waited", "fencingToken");
     JsonObject body = reply.body();
     boolean isGrant = body.getBoolean("acquired") && body.getObject("config") != null;
-    Failure failure = reply.failure() == null && !isGrant ? Failure.NOT_UNDERSTOOD : reply.failure();
+    Failure failure =
+        reply.failure() == null && !isGrant ? Failure.NOT_UNDERSTOOD : reply.failure();
     if (failure == null) {
       return reply;
     }

@@ -130,7 +130,9 @@ public final class Core {
     whenIdle(held, Moment.millis() + DRAIN_MAX_MS, closeSessions);
   }
 
-  /** Runs a task once these locks are released and no call is in progress, or at the latest time. */
+  /**
+   * Runs a task once these locks are released and no call is in progress, or at the latest time.
+   */
   private void whenIdle(List<Hold> held, double latest, Runnable task) {
     boolean isIdle = transport.isIdle() && held.stream().allMatch(hold -> hold.isReleased);
     if (isIdle || Moment.millis() >= latest) {
@@ -153,7 +155,7 @@ public final class Core {
       try {
         cancellation = task.start(this::complete);
       } catch (RuntimeException | Error e) {
-        // For example, no more threads can be started. The caller must not wait for ever.
+        // The caller must not wait for ever.
         completeExceptionally(e);
       }
     }

@@ -4,7 +4,6 @@ import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
 import sh.evermind.internal.http.Reply;
 
 /** A held lock that the client keeps alive, by its lease or by its session. */
@@ -53,8 +52,7 @@ public abstract class Hold {
     end();
     loss.signal("the lock \"" + acquisition.keys.get(0) + "\" was lost", cause);
     if (cause != Failure.CLOSED && cause != KeptSession.CLOSED) {
-      acquisition.core.loop.workers().execute(
-          () -> Loop.log().log(Level.WARNING, loss.failure().message()));
+      acquisition.core.loop.logLater(Level.WARNING, loss.failure().message());
     }
   }
 

@@ -2,7 +2,6 @@ package sh.evermind.internal.lease;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.RejectedExecutionException;
 import java.util.function.Consumer;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.http.Failure;
@@ -28,14 +27,8 @@ public final class Loss {
     signal.thenAccept(
         failure -> {
           Runnable task = () -> run(callback, failure);
-          try {
-            if (Thread.currentThread() == caller) {
-              task.run();
-            } else {
-              loop.workers().execute(task);
-            }
-          } catch (RejectedExecutionException e) {
-            // Another application thread has got here while the client was closing.
+          // Without a worker, blocking the loop is better than dropping the signal.
+          if (Thread.currentThread() == caller || !loop.offload(task)) {
             task.run();
           }
         });
