@@ -1,0 +1,10 @@
+import sh.evermind.Evermind;
+
+public class FirstLock {
+  public static void main(String[] args) throws InterruptedException {
+    try (var evermind = Evermind.create();
+        var lock = evermind.lock("report")) {
+      System.out.println("fencing token " + lock.fencingToken());
+    }
+  }
+}

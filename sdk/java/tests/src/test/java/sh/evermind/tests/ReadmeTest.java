@@ -1,0 +1,68 @@
+package sh.evermind.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import sh.evermind.junit.DevCluster;
+import sh.evermind.junit.EvermindExtension;
+
+@ExtendWith(EvermindExtension.class)
+class ReadmeTest {
+  /** Runs an example in its own JVM, which must exit by itself, and returns its output. */
+  static String run(String example, DevCluster cluster) throws Exception {
+    ProcessBuilder builder = Threads.java(example);
+    builder.environment().put("EVERMIND_BASE_URL", String.join(",", cluster.endpoints()) + ", ");
+    builder.environment().put("EVERMIND_API_KEY", cluster.apiKey());
+    cluster
+        .caFile()
+        .ifPresent(file -> builder.environment().put("EVERMIND_CA_FILE", file.toString()));
+    Process process = builder.start();
+    try {
+      // The output is far smaller than a pipe's buffer.
+      int status = process.waitFor();
+      String output = process.inputReader().lines().collect(Collectors.joining("\n"));
+      assertEquals(0, status, output);
+      return output;
+    } finally {
+      process.destroyForcibly();
+    }
+  }
+
+  @Test
+  void examplesRun(DevCluster cluster) throws Exception {
+    assertTrue(run("Locks", cluster).endsWith("writing [billing:shard-2]"));
+    assertEquals("leader: 10.0.0.7\ngranted\nreleased", run("Election", cluster));
+  }
+
+  @Test
+  void codeOfTheReadmeIsFromTestedFiles() throws Exception {
+    StringBuilder tested = new StringBuilder();
+    for (String example : List.of("FirstLock", "Locks", "Election")) {
+      tested.append(Files.readString(Path.of("../examples/src/main/java", example + ".java")));
+    }
+    tested.append(Files.readString(Path.of("src/test/java/sh/evermind/tests/ReportTest.java")));
+    List<String> blocks =
+        Pattern.compile("(?s)```java\n(.*?)```")
+            .matcher(Files.readString(Path.of("../README.md")))
+            .results()
+            .map(match -> match.group(1))
+            // The tests of the Spring integrations check their own blocks.
+            .filter(block -> !block.startsWith("@Configuration"))
+            .toList();
+    assertTrue(blocks.get(0).contains("main(") && blocks.get(0).lines().count() <= 10);
+    for (String block : blocks) {
+      assertTrue(unindented(tested.toString()).contains(unindented(block)), block);
+    }
+  }
+
+  private static String unindented(String code) {
+    return code.replaceAll("(?m)^ +", "");
+  }
+}

@@ -1,0 +1,129 @@
+package sh.evermind.tests;
+
+import static org.junit.jupiter.api.Assertions.assertAll;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static sh.evermind.tests.Threads.until;
+
+import com.grack.nanojson.JsonObject;
+import com.sun.net.httpserver.HttpHandler;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.nio.charset.StandardCharsets;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import sh.evermind.Evermind;
+import sh.evermind.errors.EvermindException;
+import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.Transport;
+
+/** Behaviour that needs a fake node, and that the conformance suite does not cover. */
+class TransportTest {
+  private HttpServer server;
+
+  @AfterEach
+  void stopServer() {
+    server.stop(0);
+  }
+
+  @Test
+  void endlessResponseIsCutOff() throws Exception {
+    String url =
+        serve(
+            exchange -> {
+              exchange.sendResponseHeaders(200, 0);
+              // Far beyond the limit and the socket buffers. The write fails when the client
+              // leaves.
+              for (int mebibytes = 0; mebibytes < 64; mebibytes++) {
+                exchange.getResponseBody().write(new byte[1 << 20]);
+              }
+            });
+    assertNotUnderstood(url);
+  }
+
+  @Test
+  void deeplyNestedResponseIsAnError() throws Exception {
+    assertNotUnderstood(serve(reply(200, "[".repeat(1 << 20))));
+  }
+
+  @Test
+  void longWaitContinuesUnderNewNumbersAndKeepsThePreviousOpen() throws Exception {
+    BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
+    String url =
+        serve(
+            exchange -> {
+              // No response: the request waits until its successor replaces it.
+              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+            });
+    // The hedged request after 1 s stands for the successor, and a window of 30 s is due by then.
+    Call call = acquire().waitFor(Double.POSITIVE_INFINITY, 30_000).hedgeAfter(1_000);
+    run(
+        url,
+        call,
+        () -> {
+          List<String> seen = Stream.of(numbers.take(), numbers.take()).sorted().toList();
+          int first = Integer.parseInt(seen.get(0).split("/")[0]);
+          assertEquals((first + 1) + "/" + first + ";open", seen.get(1));
+        });
+  }
+
+  @Test
+  void longWaitContinuesAfterAPauseThatOutlastedItsWindow() throws Exception {
+    BlockingQueue<String> numbers = new LinkedBlockingQueue<>();
+    String url =
+        serve(
+            exchange -> {
+              numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
+              if (numbers.size() == 1) {
+                reply(423, "{\"code\":\"lock_held\"}").handle(exchange);
+              }
+            });
+    Call call = acquire().waitFor(Double.POSITIVE_INFINITY, 0.001);
+    run(url, call, () -> until(() -> new HashSet<>(numbers).size() >= 2));
+  }
+
+  private static Call acquire() {
+    return Call.post(Call.ACQUIRE, new JsonObject(Map.of("key", "k")));
+  }
+
+  private static void run(String url, Call call, Executable check) {
+    Transport transport = new Transport(List.of(url), "key", null);
+    try {
+      transport.loop.execute(() -> transport.start(call, reply -> {}));
+      assertAll(check);
+    } finally {
+      transport.loop.execute(() -> transport.refuse(true));
+      transport.stop();
+    }
+  }
+
+  private static void assertNotUnderstood(String url) {
+    try (Evermind evermind = Evermind.builder().endpoints(url).apiKey("key").build()) {
+      assertEquals(
+          "not_understood", assertThrows(EvermindException.class, () -> evermind.get("k")).code());
+    }
+  }
+
+  private static HttpHandler reply(int status, String body) {
+    return exchange -> {
+      exchange.sendResponseHeaders(status, body.length());
+      exchange.getResponseBody().write(body.getBytes(StandardCharsets.UTF_8));
+      exchange.close();
+    };
+  }
+
+  private String serve(HttpHandler handler) throws IOException {
+    server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    server.createContext("/", handler);
+    server.start();
+    return "http://127.0.0.1:" + server.getAddress().getPort();
+  }
+}
