@@ -1,42 +1,75 @@
-// Compares the SDK's `withLock` with the usual lock libraries for Redis and etcd.
+// Compares the self-renewing lock of an SDK with the usual lock libraries of its language.
 // See docs/internals/benchmarks.md.
-import { fork } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
 
-import { SERVERS, stopServers } from './servers.mjs';
+import { LANGUAGES } from './languages.mjs';
+import { ENVIRONMENT, SERVERS, stopServers } from './servers.mjs';
 
 const { values: options } = parseArgs({
   options: {
-    systems: { type: 'string', default: 'evermind,redlock,etcd' },
+    language: { type: 'string', default: 'typescript' },
+    systems: { type: 'string' },
     callers: { type: 'string', default: '1,64' },
     rounds: { type: 'string', default: '5' },
     // In seconds: one measurement, and the warm-up of one system.
     duration: { type: 'string', default: '3' },
-    'warm-up': { type: 'string', default: '10' },
+    'warm-up': { type: 'string' },
+    // Evermind's client does not get the leader's address.
+    followers: { type: 'boolean', default: false },
     // The first port of `evermind dev`.
     port: { type: 'string', default: '21600' },
     json: { type: 'boolean', default: false },
   },
 });
+const language = LANGUAGES[options.language];
+if (!language) throw new Error(`languages: ${Object.keys(LANGUAGES)}`);
+options.systems ??= language.systems.join();
+options['warm-up'] ??= String(language.warmUpSeconds);
 const systems = options.systems.split(',');
 const counts = options.callers.split(',').map(Number);
 if (!process.env.EVERMIND_BIN) throw new Error('set EVERMIND_BIN to the path of the evermind binary');
-if (!systems.every((system) => system in SERVERS)) throw new Error(`systems: ${Object.keys(SERVERS)}`);
+if (!systems.every((system) => language.systems.includes(system)))
+  throw new Error(`systems: ${language.systems}`);
 
-/** Resolves to the next message of a client process. */
-function reply(client) {
-  return new Promise((resolve, reject) => {
-    const exited = () => reject(new Error('a client process failed'));
-    client.once('exit', exited).once('message', (message) => {
-      client.off('exit', exited);
-      resolve(message);
-    });
+/** Starts the servers and the client process of a system. */
+async function startClient([program, ...args], system) {
+  const { addresses, env, readNodes } = await SERVERS[system](options);
+  const child = spawn(program, [...args, system, ...addresses], {
+    env: { ...ENVIRONMENT, ...env },
+    stdio: ['pipe', 'pipe', 'inherit'],
   });
+  // `measure` reports a client that has exited.
+  child.stdin.on('error', () => {});
+  return { system, child, lines: createInterface(child.stdout)[Symbol.asyncIterator](), readNodes };
 }
 
-function measure(client, callers, seconds) {
-  client.send({ callers, ms: seconds * 1000 });
-  return reply(client);
+/** Describes the requests that Evermind's nodes got between two readings of their metrics. */
+function traffic(before, after) {
+  const added = (name) => after.map((node, nth) => node[name] - before[nth][name]);
+  const sum = (values) => values.reduce((a, b) => a + b, 0);
+  const [operations, batches] = [added('operations'), sum(added('batches'))];
+  return {
+    perBatch: batches && sum(operations) / batches,
+    atLeader: sum(operations.filter((_, nth) => after[nth].isLeader)) / sum(operations),
+  };
+}
+
+async function measure({ system, child, lines, readNodes }, callers, seconds) {
+  const before = await readNodes?.();
+  const ms = Math.round(seconds * 1000);
+  const timer = setTimeout(() => child.kill('SIGKILL'), ms + 60_000);
+  child.stdin.write(`${callers} ${ms}\n`);
+  const { value: line = '' } = await lines.next();
+  clearTimeout(timer);
+  const [cycles, elapsed, cpu] = line.split(' ').map(Number);
+  if (!(cycles > 0)) throw new Error(`the client of ${system} failed or hung: ${line || 'no result'}`);
+  return {
+    perSecond: cycles / elapsed,
+    cpuMicros: (cpu * 1e6) / cycles,
+    ...(before && traffic(before, await readNodes())),
+  };
 }
 
 function median(values) {
@@ -48,29 +81,36 @@ function median(values) {
 function summarize(samples, system, callers) {
   const of = (name) => samples.filter((sample) => sample.system === name && sample.callers === callers);
   const ratios = of('evermind').map(({ perSecond }, round) => perSecond / of(system)[round].perSecond);
+  const medianOf = (name, digits) => Number(median(of(system).map((sample) => sample[name])).toFixed(digits));
   return {
     system,
     callers,
-    perSecond: Math.round(median(of(system).map(({ perSecond }) => perSecond))),
-    cpuMicros: Math.round(median(of(system).map(({ cpuMicros }) => cpuMicros))),
-    evermindRatio: Number(median(ratios).toFixed(2)),
+    perSecond: medianOf('perSecond', 0),
+    cpuMicros: medianOf('cpuMicros', 0),
+    ...(system === 'evermind'
+      ? { perBatch: medianOf('perBatch', 1), atLeader: medianOf('atLeader', 2) }
+      : {
+          evermindRatio: Number(median(ratios).toFixed(2)),
+          ratioMin: Number(Math.min(...ratios).toFixed(2)),
+          ratioMax: Number(Math.max(...ratios).toFixed(2)),
+        }),
   };
 }
 
 const clients = new Map();
 async function stop() {
-  for (const client of clients.values()) client.kill();
+  for (const { child } of clients.values()) child.kill();
   await stopServers();
 }
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stop().then(() => process.exit(1)));
 
 try {
+  const command = language.build();
   for (const system of systems) {
-    const args = [system, JSON.stringify(await SERVERS[system](options))];
-    const client = fork(new URL('client.mjs', import.meta.url), args);
+    const client = await startClient(command, system);
     clients.set(system, client);
-    await reply(client);
-    await measure(client, Math.max(...counts), options['warm-up']);
+    // A lone caller takes other code paths, which a JIT compiler must have seen too.
+    for (const callers of counts) await measure(client, callers, options['warm-up'] / counts.length);
   }
   const samples = [];
   for (let round = 0; round < options.rounds; round++) {

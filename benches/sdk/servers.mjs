@@ -10,14 +10,15 @@ import { createInterface } from 'node:readline';
 const directory = mkdtempSync(join(tmpdir(), 'evermind-sdk-bench-'));
 const children = [];
 
+/** The environment of servers and clients, without the user's own settings for Evermind. */
+export const ENVIRONMENT = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !name.startsWith('EVERMIND_')),
+);
+
 /** Starts a server, and resolves to the first line of its output that matches `ready`. */
 function start(program, args, ready) {
-  // A node refuses unknown variables.
-  const env = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !name.startsWith('EVERMIND_')),
-  );
   // The user's commands must not find this cluster.
-  Object.assign(env, { XDG_CONFIG_HOME: '/dev/null', XDG_RUNTIME_DIR: '/dev/null' });
+  const env = { ...ENVIRONMENT, XDG_CONFIG_HOME: '/dev/null', XDG_RUNTIME_DIR: '/dev/null' };
   const child = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
   children.push(child);
   return new Promise((resolve, reject) => {
@@ -39,24 +40,46 @@ async function freePorts(count) {
   return ports;
 }
 
-/** The function that starts each system. It resolves to the options of the system's client. */
+async function startRedis(count) {
+  const ports = await freePorts(count);
+  for (const port of ports) {
+    const data = join(directory, `redis-${port}`);
+    mkdirSync(data);
+    const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '', '--dir', data];
+    await start('redis-server', ['--bind', '127.0.0.1', '--port', port, ...durable], /Ready to accept/);
+  }
+  return { addresses: ports.map((port) => `127.0.0.1:${port}`) };
+}
+
+/** Reads the role of an Evermind node, and its counts of lock operations and of batches. */
+async function readNode(endpoint) {
+  const page = await (await fetch(`${endpoint}/metrics`, { signal: AbortSignal.timeout(10_000) })).text();
+  const value = (series) => Number(page.split(`\n${series} `)[1]?.split('\n', 1)[0] ?? 0);
+  const count = (operation) => value(`evermind_http_requests_total{operation="${operation}",outcome="ok"}`);
+  return {
+    isLeader: value('evermind_is_leader') === 1,
+    operations: count('acquire') + count('release'),
+    batches: count('batch'),
+  };
+}
+
+/**
+ * The function that starts each system. It resolves to the `addresses` and the `env` of the
+ * system's client. For Evermind, `readNodes` reads the metrics.
+ */
 export const SERVERS = {
-  async evermind({ port }) {
+  async evermind({ port, followers }) {
     const args = ['dev', '--json', '--port', port, '--data-dir', join(directory, 'evermind')];
     const { endpoints, apiKey } = JSON.parse(await start(process.env.EVERMIND_BIN, args, /^\{.*"apiKey"/));
-    return { endpoint: endpoints, apiKey };
+    const readNodes = () => Promise.all(endpoints.map(readNode));
+    const nodes = await readNodes();
+    const used = endpoints.filter((_, nth) => !(followers && nodes[nth].isLeader));
+    return { addresses: [], env: { EVERMIND_BASE_URL: used.join(), EVERMIND_API_KEY: apiKey }, readNodes };
   },
 
-  async redlock() {
-    const ports = await freePorts(3);
-    for (const port of ports) {
-      const data = join(directory, `redis-${port}`);
-      mkdirSync(data);
-      const durable = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', '', '--dir', data];
-      await start('redis-server', ['--bind', '127.0.0.1', '--port', port, ...durable], /Ready to accept/);
-    }
-    return { ports };
-  },
+  redis: () => startRedis(1),
+
+  redlock: () => startRedis(3),
 
   async etcd() {
     const urls = (await freePorts(6)).map((port) => `http://127.0.0.1:${port}`);
@@ -71,7 +94,7 @@ export const SERVERS = {
       `--initial-cluster=${peers.map((peer, at) => `n${at}=${peer}`).join()}`,
     ];
     await Promise.all(hosts.map((host, nth) => start('etcd', member(host, nth), /ready to serve client/)));
-    return { hosts };
+    return { addresses: hosts };
   },
 };
 
