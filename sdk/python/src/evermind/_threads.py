@@ -11,7 +11,9 @@ def start_thread(name: str, target: Callable[[], object]) -> Callable[[float], o
     if not (monkey and monkey.is_module_patched("threading")):
         thread = threading.Thread(target=target, name=name, daemon=True)
         thread.start()
-        return lambda timeout: thread is threading.current_thread() or thread.join(timeout)
+        return lambda timeout: (
+            None if thread is threading.current_thread() else thread.join(timeout)
+        )
 
     # In a greenlet, the event loop would appear to run in every other greenlet too, and a busy
     # greenlet would stop the renewals.

@@ -16,6 +16,8 @@ _engines: "weakref.WeakSet[Engine]" = weakref.WeakSet()
 class Engine:
     """Owns the thread and the core of this process. It stops when nothing refers to it."""
 
+    _running: tuple[Runner, Core] | None
+
     def __init__(self, config: ClientConfig) -> None:
         self.config = config
         self._is_closed = False
@@ -29,9 +31,9 @@ class Engine:
                 if not self._running and not self._is_closed:
                     runner = Runner()
                     core = runner.call(_create_core, self.config)
-                    self._stop = weakref.finalize(self, runner.stop, core.close)
+                    self._finalizer = weakref.finalize(self, runner.stop, core.close)
                     # `_close_all` also waits for the thread.
-                    self._stop.atexit = False
+                    self._finalizer.atexit = False
                     self._running = runner, core
         if self._is_closed or not self._running:
             raise closed()
@@ -41,8 +43,10 @@ class Engine:
         """Begin to close."""
         self._is_closed = True
         with self._starting:
-            if self._running:
-                self._stop()
+            # Calling the finalizer would do nothing once the interpreter has begun to exit.
+            if self._running and self._finalizer.detach():
+                runner, core = self._running
+                runner.stop(core.close)
 
     def join(self) -> None:
         """Wait until it is closed."""
@@ -52,12 +56,12 @@ class Engine:
     def _reset(self) -> None:
         # Re-entrant, because a signal handler may close the client.
         self._starting = threading.RLock()
-        self._running: tuple[Runner, Core] | None = None
+        self._running = None
 
     def _after_fork(self) -> None:
         if self._running:
             self._running[0].is_stopped = True
-            self._stop.detach()
+            self._finalizer.detach()
         self._reset()
 
 

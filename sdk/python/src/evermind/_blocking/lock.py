@@ -72,7 +72,7 @@ class HeldLock(Lease):
         """
         after_ms = millis("after", after, 0)
         try:
-            self._runner.call(self._grant.release, after_ms)
+            self._runner.call(self._grant.release, after_ms, shield=True)
         except ClientClosed:
             if self._grant.error or not self._grant.is_released:
                 raise self._grant.loss() from None

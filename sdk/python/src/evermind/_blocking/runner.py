@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
 
 from evermind._errors import closed
+from evermind._http.call import log
 from evermind._threads import start_thread
 
 T = TypeVar("T")
@@ -67,11 +68,12 @@ class Runner:
         function: Callable[..., Coroutine[Any, Any, T]],
         *args: Any,
         undo: Callable[[T], object] | None = None,
+        shield: bool = False,
     ) -> T:
         """Run a coroutine function, and return its result.
 
-        An exception in the waiting thread, such as `KeyboardInterrupt`, cancels it. If it has
-        already succeeded, `undo` gets its result.
+        An exception in the waiting thread, such as `KeyboardInterrupt`, cancels it, unless it has
+        a `shield`. If it has already succeeded, `undo` gets its result.
         """
         job = _Job(function, args)
         try:
@@ -86,7 +88,9 @@ class Runner:
                         break
                     raise closed()
         except BaseException:
-            self._post(self._cancel, job, undo)
+            self._post(self._start_jobs)
+            if not shield:
+                self._post(self._cancel, job, undo)
             raise
         if job.error:
             raise job.error
@@ -100,9 +104,13 @@ class Runner:
             try:
                 function()
             finally:
-                self._post(self._joins.pop, name)
+                self._post(lambda: self._joins.pop(name)(_JOIN_MAX))
 
-        self._joins[name] = start_thread("evermind-callback", run)
+        try:
+            self._joins[name] = start_thread("evermind-callback", run)
+        except RuntimeError as error:
+            # Python 3.12 starts no threads while it exits.
+            log.info("on_lost was not called: %s", error)
 
     def stop(self, last: Callable[[], Coroutine[Any, Any, None]] | None = None) -> None:
         """Run `last`, then end the thread. Does not wait."""
@@ -157,6 +165,5 @@ class Runner:
             task.add_done_callback(self._tasks.discard)
 
     def _cancel(self, job: _Job[T], undo: Callable[[T], object] | None) -> None:
-        self._start_jobs()
         if job.task and not job.task.cancel() and undo and hasattr(job, "result"):
             undo(job.result)

@@ -52,7 +52,7 @@ class Renewal:
             self._timer.cancel()
         time = now()
         if time >= self.deadline:
-            self._lose(self._request and self._request.trouble)
+            self._lose(self._request.trouble if self._request else None)
             return
         due = max(self.deadline - self._span * 2 / 3, self._not_before)
         if time >= due and not self.task:

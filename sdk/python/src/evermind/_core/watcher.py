@@ -34,7 +34,7 @@ class Watcher:
         if isinstance(types, str):
             raise TypeError("types must be a list of names, not a str")
         if key is None:
-            self._locks = {"prefix": client_prefix + prefix}
+            self._locks: dict[str, Any] = {"prefix": client_prefix + prefix}
         else:
             self._locks = {"key": full_key(client_prefix, key)}
         names = ",".join(types)
@@ -68,7 +68,7 @@ class Watcher:
             if lock := await _read(core, "/v1/locks", self._locks, "lock_not_found"):
                 locks.append(lock)
         else:
-            query = {**self._locks, "limit": 1000}
+            query = self._locks | {"limit": 1000}
             while page := await _read(core, "/v1/locks", query):
                 locks += page["locks"]
                 if not page.get("cursor"):

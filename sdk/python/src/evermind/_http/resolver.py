@@ -30,7 +30,10 @@ class Resolver:
                 return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address)]
         if self._lookup is None or self._lookup.done():
             lookup = self._lookup = asyncio.get_running_loop().create_future()
-            start_thread("evermind-resolver", lambda: self._look_up(lookup))
+            try:
+                start_thread("evermind-resolver", lambda: self._look_up(lookup))
+            except RuntimeError as error:
+                lookup.set_result(error)
         result = await asyncio.shield(self._lookup)
         if isinstance(result, Exception):
             raise OSError(f"cannot resolve {self._host}: {result}")
