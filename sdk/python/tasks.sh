@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: tasks.sh lint | test | nightly | docs | driver | counter
-# Needs Python 3.10 or later, with pip 22.3 or later.
+# Needs Python 3.11 or later (for tooz), with pip 22.3 or later.
 # The tests take the server from EVERMIND_BIN, or else from PATH.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -40,12 +40,27 @@ case ${1:-} in
     tools
     .venv/bin/pytest --quiet "${@:2}"
     ;;
+  nightly)
+    mapfile -t command < <(driver blocking_driver.py)
+    server=$(command -v "${EVERMIND_BIN:-evermind}")
+    "${EVERMIND_CONFORMANCE:-$(dirname "$server")/evermind-conformance}" -- "${command[@]}"
+    # The oldest and the newest supported version. pyenv needs PYENV_VERSION to find them.
+    for version in 3.10 3.13; do
+      python=$(PYENV_VERSION=$version "python$version" -c 'import sys; print(sys.executable)')
+      environment ".venv-$version" "$python" -c requirements-dev.txt gevent pdoc pytest
+      ".venv-$version/bin/pytest" --quiet tests/client
+    done
+    ;;
   docs)
     tools
     .venv/bin/pdoc --docformat google --output-directory build/docs \
       evermind evermind.aio evermind.testing
     ;;
   driver) driver driver.py ;;
+  counter)
+    tools
+    printf '%s\n' "$PWD/.venv/bin/python" "$PWD/examples/fencing/worker.py"
+    ;;
   *)
     echo "usage: $0 lint | test | nightly | docs | driver | counter" >&2
     exit 2

@@ -86,10 +86,8 @@ async def run(command: Command) -> dict[str, Any] | None:
         case "end":
             await handles[of].aclose()
         case "watch":
-            options = {
-                k: command[k] for k in ("key", "prefix", "snapshot", "after") if k in command
-            }
-            async for event in client.events(**options):
+            names = command.keys() & {"key", "prefix", "snapshot", "after"}
+            async for event in client.events(**{each: command[each] for each in names}):
                 report_event(name, event)
         case "observe":
             async for leader in client.observe(key):

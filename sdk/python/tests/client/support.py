@@ -1,0 +1,48 @@
+import os
+import subprocess
+import sys
+import textwrap
+import time
+from collections.abc import Callable
+
+import evermind
+import evermind.aio
+from evermind.testing import DevCluster
+
+PATIENCE = 60
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < end, "the condition never became true"
+        time.sleep(0.01)
+
+
+def waiting(client: evermind.Client, key: str) -> int:
+    info = client.get(key)
+    return info.waiting if info else 0
+
+
+def aio_twin(cluster: DevCluster, client: evermind.Client) -> evermind.aio.Client:
+    """Create an asyncio client that shares the locks of `client`."""
+    return evermind.aio.Client(cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix)
+
+
+def run_python(cluster: DevCluster, *arguments: str) -> str:
+    """Run a program that must succeed and print no warning. Return its output."""
+    # Python 3.12 warns about every fork of a process that has threads.
+    warnings = ["-Walways", "-Wignore:This process:DeprecationWarning"]
+    process = subprocess.run(
+        [sys.executable, *warnings, *arguments],
+        env={**os.environ, **cluster.env},
+        capture_output=True,
+        text=True,
+        timeout=2 * PATIENCE,
+    )
+    assert (process.returncode, process.stderr) == (0, ""), process.stderr
+    return process.stdout
+
+
+def run_code(cluster: DevCluster, code: str, *flags: str) -> str:
+    return run_python(cluster, *flags, "-c", textwrap.dedent(code))

@@ -1,0 +1,100 @@
+import asyncio
+import sys
+
+import pytest
+
+import evermind
+from evermind import aio
+from evermind.testing import DevCluster
+
+from .support import PATIENCE, aio_twin, eventually
+
+
+@pytest.fixture
+def client(evermind_cluster: DevCluster, evermind_client: evermind.Client) -> aio.Client:
+    return aio_twin(evermind_cluster, evermind_client)
+
+
+def test_a_loss_cancels_only_the_block(client: aio.Client) -> None:
+    async def main() -> None:
+        session = await client.session(600)
+        with pytest.raises(evermind.LockLost, match="session has ended"):  # noqa: PT012
+            async with session.lock("k") as held:
+                closing = asyncio.create_task(session.aclose())
+                await asyncio.sleep(PATIENCE)
+                pytest.fail("the block was not cancelled")
+        assert held.lost.is_set()
+        await closing
+        if sys.version_info >= (3, 11):
+            task = asyncio.current_task()
+            assert task
+            assert not task.cancelling()
+
+    asyncio.run(main())
+
+
+def test_a_loss_that_the_block_causes_cancels_nothing_after_it(client: aio.Client) -> None:
+    async def main() -> None:
+        session = await client.session(600)
+        with pytest.raises(evermind.LockLost):
+            async with session.lock("k"):
+                session._kept.discard()
+        await asyncio.sleep(0.01)
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_block_stays_cancelled_and_releases(client: aio.Client) -> None:
+    async def main() -> None:
+        started = asyncio.Event()
+
+        @client.lock("k", lease=600)
+        async def work() -> None:
+            started.set()
+            await asyncio.sleep(PATIENCE)
+
+        task = asyncio.create_task(work())
+        await started.wait()
+        # The second cancellation hits the release.
+        for _ in range(2):
+            task.cancel()
+            await asyncio.sleep(0)
+        await asyncio.wait([task])
+        assert task.cancelled()
+        await client.acquire("k", wait=PATIENCE)
+
+    asyncio.run(main())
+
+
+def test_an_acquire_in_another_task_belongs_to_its_caller(client: aio.Client) -> None:
+    async def main() -> None:
+        lock = client.lock("k", lease=600)
+        assert await asyncio.create_task(lock.acquire())
+        assert not await client.lock("k").acquire(blocking=False)
+        await lock.release()
+
+    asyncio.run(main())
+
+
+def test_no_task_outlives_a_closed_client(client: aio.Client) -> None:
+    async def main() -> None:
+        async with client:
+            await client.lock("a", lease=600).acquire()
+            await (await client.session(600)).lock("b").acquire()
+            wait = asyncio.create_task(client.lock("a").acquire())
+            while (info := await client.get("a")) and not info.waiting:
+                pass
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+        with pytest.raises(evermind.ClientClosed):
+            await wait
+
+    asyncio.run(main())
+
+
+def test_each_run_cleans_up(client: aio.Client, evermind_client: evermind.Client) -> None:
+    async def main() -> None:
+        assert await client.lock("k", lease=600).acquire(blocking=False)
+
+    for _ in range(2):
+        asyncio.run(main())
+        eventually(lambda: evermind_client.get("k") is None)

@@ -1,0 +1,196 @@
+import gc
+import math
+import threading
+import time
+import weakref
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+
+import evermind
+from evermind import Client
+from evermind._core import acquire, core, renewal
+from evermind._http import call
+from evermind.testing import DevCluster
+
+from .support import PATIENCE, eventually, waiting
+
+
+def test_a_held_lock_is_refused_and_described(evermind_client: Client) -> None:
+    client = evermind_client
+    with client.lock("k", lease=timedelta(minutes=10), owner="ann", metadata={"job": 7}) as held:
+        info = client.get("k")
+        assert info
+        assert (info.owner, info.metadata, info.key) == ("ann", {"job": 7}, held.key)
+        assert [holder.fencing_token for holder in info.holders] == [held.fencing_token]
+        assert 500 < held.remaining() <= 594
+        assert held.uuid not in repr(held)
+        with ThreadPoolExecutor() as pool:
+            assert pool.submit(client.lock("k").acquire, blocking=False).result() is False
+            assert pool.submit(client.lock("k").acquire, timeout=0.05).result() is False
+            with pytest.raises(TimeoutError, match="held by ann"):
+                pool.submit(client.lock("k", wait=0).__enter__).result()
+    assert client.get("k") is None
+    with pytest.raises(evermind.LockLost):
+        held.check()
+
+
+def test_a_bare_acquire_outlasts_the_default_wait(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("evermind._options._WAIT_DEFAULT", 0)
+    lease = evermind_client.acquire("k", lease=600)
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(evermind_client.lock("k").acquire)
+        eventually(lambda: result.done() or waiting(evermind_client, "k"))
+        evermind_client.release("k", lease.uuid)
+        assert result.result()
+
+
+def test_threads_share_a_decorated_function(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=600, wait=PATIENCE)
+    tokens = []
+
+    @lock
+    def work(number: int) -> int:
+        tokens.append(lock.held.fencing_token)
+        time.sleep(0.001)
+        tokens.append(lock.held.fencing_token)
+        return number
+
+    with ThreadPoolExecutor(8) as pool:
+        assert list(pool.map(work, range(16))) == list(range(16))
+    assert tokens == sorted(list(set(tokens)) * 2)
+    assert len(tokens) == 32
+
+
+def test_only_the_holder_releases_but_a_block_may_end_elsewhere(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    lock.__enter__()
+    with ThreadPoolExecutor() as pool:
+        with pytest.raises(RuntimeError, match="does not hold"):
+            pool.submit(lock.release).result()
+        pool.submit(lock.__exit__, None).result()
+    assert evermind_client.get("k") is None
+
+
+def test_a_release_with_after_keeps_the_lock_closed(evermind_client: Client) -> None:
+    with evermind_client.lock("k", lease=600) as held:
+        held.release(after=300)
+    info = evermind_client.get("k")
+    assert info
+    assert info.released
+    assert info.expires_in <= 300
+
+
+def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_client: Client) -> None:
+    licence, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
+    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"])
+    seen: Future[object] = Future()
+    # The callback can use the client.
+    lock = evermind_client.lock(
+        "k", lease=6, on_lost=lambda error: seen.set_result((str(error), evermind_client.get("k")))
+    )
+    lock.acquire()
+    held = lock.held
+    with Client(endpoints, api_key=api_key) as operator:
+        operator.force_release(held.key, held.fencing_token, reason="stuck")
+    assert held.lost.wait(PATIENCE)
+    assert "stuck" in str(seen.result(PATIENCE))
+    with pytest.raises(evermind.LockLost):
+        lock.release()
+
+
+def test_a_lock_is_lost_when_the_machine_wakes_up(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = evermind_client.lock("k", lease=3600)
+    lock.acquire()
+    clock = evermind._time.now
+    # Unlike the clock for deadlines, the event loop's clock does not count sleep.
+    for module in (core, renewal):
+        monkeypatch.setattr(module, "now", lambda: clock() + 7200)
+    assert lock.held.lost.wait(PATIENCE)
+
+
+@pytest.fixture
+def pool(evermind_client: Client) -> Iterator[ThreadPoolExecutor]:
+    with ThreadPoolExecutor() as executor:
+        yield executor
+        evermind_client.close()
+
+
+def test_a_wait_beyond_one_window_keeps_its_position(
+    evermind_client: Client, pool: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Each successor of a request now renews the wait.
+    monkeypatch.setattr(call, "_RENEW_BEFORE", acquire._WINDOW_MAX)
+    monkeypatch.setattr(call, "_OVERLAP_AFTER_ALONE", 0.4)
+    client = evermind_client
+    lease = client.acquire("k", lease=600)
+    first = pool.submit(client.acquire, "k", lease=600, wait=math.inf, fifo=True)
+    eventually(lambda: waiting(client, "k") == 1)
+    second = pool.submit(client.acquire, "k", wait=600, fifo=True)
+    eventually(lambda: waiting(client, "k") == 2)
+    # The server allows 4 unsettled operations for one wait.
+    (client_id,) = client._engine.started()[1].transport._clients
+    renewed = client_id.next + 6
+    eventually(lambda: client_id.next >= renewed)
+    client.release("k", lease.uuid)
+    assert first.result(PATIENCE).fencing_token > lease.fencing_token
+    assert not second.done()
+
+
+def test_a_call_without_a_slot_waits_in_the_client(
+    evermind_client: Client, pool: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("evermind._core.slots._SLOTS_MAX", 1)
+    client = evermind_client
+    leases = {key: client.acquire(key, lease=600) for key in "abc"}
+    results = {"a": pool.submit(client.acquire, "a", wait=600)}
+    eventually(lambda: waiting(client, "a"))
+    results |= {key: pool.submit(client.acquire, key, wait=600) for key in "bc"}
+    eventually(lambda: len(client._engine.started()[1].slots._queue) == 2)
+    client.release("b", leases["b"].uuid)
+    assert results["b"].result(PATIENCE)
+    assert not waiting(client, "c")
+    client.release("a", leases["a"].uuid)
+    eventually(lambda: waiting(client, "c"))
+
+
+def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> None:
+    before = set(threading.enumerate())
+    # A name needs the resolver's thread.
+    endpoint = evermind_cluster.endpoints[0].replace("127.0.0.1", "localhost")
+    calls = []
+    with Client(endpoint, api_key=evermind_cluster.api_key, prefix="threads/") as client:
+        assert set(threading.enumerate()) <= before
+        client.lock(
+            "a", lease=600, on_lost=lambda _: calls.append(threading.Event().wait(0.1))
+        ).acquire()
+        client.session(600).lock("b").acquire()
+        next(client.observe("a"))
+    assert set(threading.enumerate()) <= before
+    assert len(calls) == 1
+    with pytest.raises(evermind.ClientClosed):
+        client.get("a")
+    with evermind_cluster.client(prefix="threads/") as client:
+        eventually(lambda: client.get("a") is client.get("b") is None)
+
+
+def test_a_forgotten_client_stops_unless_it_holds_a_lock(evermind_cluster: DevCluster) -> None:
+
+    before = set(threading.enumerate())
+    evermind_cluster.client().get("k")
+    eventually(lambda: (gc.collect(), set(threading.enumerate()) <= before)[1])
+    lock = evermind_cluster.client().lock("forgotten", lease=600)
+    lock.acquire()
+    engine = weakref.ref(lock._engine)
+    del lock
+    gc.collect()
+    survivor = engine()
+    assert survivor
+    survivor.stop()
+    survivor.join()

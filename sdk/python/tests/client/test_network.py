@@ -1,0 +1,78 @@
+import socket
+import threading
+from collections.abc import Iterator
+
+import pytest
+
+import evermind
+from evermind.testing import DevCluster
+
+from .support import run_code
+
+
+@pytest.fixture(scope="module")
+def secure() -> Iterator[DevCluster]:
+    with DevCluster(tls=True) as cluster:
+        yield cluster
+
+
+def test_tls_with_the_ca_from_the_environment(secure: DevCluster) -> None:
+    assert secure.endpoints[0].startswith("https://")
+    run_code(secure, "import evermind\nwith evermind.Client().lock('k'): pass")
+
+
+def test_an_unknown_ca_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("EVERMIND_CA_FILE", raising=False)
+    client = evermind.Client(secure.endpoints, api_key=secure.api_key)
+    with client, pytest.raises(evermind.Unavailable, match="CERTIFICATE_VERIFY_FAILED"):
+        client.get("k")
+
+
+def test_a_wrong_name_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *a, **k: resolve("127.0.0.1", *a, **k))
+    endpoint = secure.endpoints[0].replace("127.0.0.1", "other.example")
+    client = evermind.Client(endpoint, api_key=secure.api_key, ca_file=secure.ca_file)
+    with client, pytest.raises(evermind.Unavailable, match="Hostname mismatch"):
+        client.get("k")
+
+
+def test_a_hanging_lookup_delays_neither_failover_nor_exit(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, socket, threading, evermind
+        asked = threading.Event()
+        socket.getaddrinfo = lambda *_, **__: (asked.set(), threading.Event().wait())
+        client = evermind.Client(["http://hangs.example", os.environ["EVERMIND_BASE_URL"]])
+        client._engine.started()[1].transport._cluster.turn = 0
+        print(client.get("free"), asked.is_set())
+    """
+    assert run_code(evermind_cluster, code) == "None True\n"
+
+
+@pytest.mark.parametrize(
+    ("response", "message"),
+    [
+        (b"HTTP/1.1 200 OK\r\n\r\n" + b" " * (9 << 20), "larger than 8 MiB"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}", "incomplete"),
+        (b"evl_secret\r\n\r\n", "not HTTP"),
+    ],
+    ids=["large", "short", "garbage"],
+)
+def test_a_broken_response_is_an_error(response: bytes, message: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+
+        def answer() -> None:
+            with server.accept()[0] as connection:
+                connection.recv(65536)
+                try:
+                    connection.sendall(response)
+                except OSError:
+                    return
+
+        thread = threading.Thread(target=answer, daemon=True)
+        thread.start()
+        # This call is not retried.
+        with pytest.raises(evermind.OutcomeUnknown, match=message) as caught:
+            evermind.create_api_key("evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}")
+        thread.join()
+    assert "evl_secret" not in str(caught.value)

@@ -1,0 +1,198 @@
+"""Forks, exits and gevent, each in a process of its own."""
+
+import pytest
+
+from evermind.testing import DevCluster
+
+from .support import eventually, run_code, waiting
+
+
+def test_a_child_has_a_client_but_not_the_locks(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, sys, evermind
+        client = evermind.Client(prefix="fork/")
+        session = client.session(600)
+        try:
+            with client.lock("a", lease=600) as held, session.lock("b"):
+                if child := os.fork():
+                    assert os.waitpid(child, 0)[1] == 0
+                    assert client.get("a") and client.get("b") and not held.lost.is_set()
+                    # With one client id, parent and child would have used the same numbers.
+                    with client.lock("parent"):
+                        print("parent")
+                else:
+                    assert held.lost.is_set() and session.lost.is_set() and not held.remaining()
+                    assert not client.lock("a").acquire(blocking=False)
+                    with client.lock("child"):
+                        assert client.get("child").owner.endswith(f":{os.getpid()}")
+        except evermind.LockLost as error:
+            print("forked" in str(error))
+        session.close()
+    """
+    assert run_code(evermind_cluster, code).split() == ["True", "parent"]
+
+
+def test_forks_amid_calls_of_other_threads(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, signal, sys, threading, evermind
+        from concurrent.futures import ThreadPoolExecutor
+        client, stop = evermind.Client(prefix="busy/"), threading.Event()
+
+        def work(key):
+            while not stop.is_set():
+                with client.lock(key, lease=600, wait=0):
+                    pass
+
+        pool = ThreadPoolExecutor()
+        workers = [pool.submit(work, key) for key in "abcd"]
+        for number in range(8):
+            if not (child := os.fork()):
+                signal.alarm(60)
+                with client, client.lock(f"child{number}", wait=0):
+                    pass
+                os._exit(0)
+            print(os.waitpid(child, 0)[1])
+        stop.set()
+        for worker in workers:
+            worker.result()
+    """
+    assert run_code(evermind_cluster, code).split() == ["0"] * 8
+
+
+def test_a_child_does_not_keep_its_dead_parent_in_the_queue(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, threading, time, evermind
+        client = evermind.Client(prefix="orphan/")
+        client.acquire("k", lease=600)
+        threading.Thread(target=client.lock("k").acquire).start()
+        while not client.get("k").waiting:
+            time.sleep(0.01)
+        if not os.fork():
+            for _ in range(6000):
+                if not client.get("k").waiting:
+                    print("left", flush=True)
+                    break
+                time.sleep(0.01)
+        os._exit(0)
+    """
+    assert run_code(evermind_cluster, code) == "left\n"
+
+
+def test_a_child_of_an_event_loop_has_a_client(evermind_cluster: DevCluster) -> None:
+    code = """
+        import asyncio, multiprocessing, evermind.aio
+        client = evermind.aio.Client(prefix="aio-fork/")
+
+        async def child():
+            print(await client.lock("k").acquire(blocking=False), held.remaining(), flush=True)
+
+        async def main():
+            global held
+            async with client.lock("k", lease=600) as held:
+                fork = multiprocessing.get_context("fork")
+                process = fork.Process(target=lambda: asyncio.run(child()))
+                process.start()
+                process.join()
+
+        asyncio.run(main())
+    """
+    assert run_code(evermind_cluster, code) == "False 0.0\n"
+
+
+UNCLOSED = {
+    "blocking": """
+        import threading, time, evermind
+        client = evermind.Client(prefix="blocking/")
+        client.lock("k", lease=600, on_lost=id).acquire()
+        client.session(600)
+        client.acquire("busy", lease=600)
+
+        def wait():
+            try:
+                client.lock("busy").acquire()
+            except evermind.ClientClosed:
+                pass
+
+        threading.Thread(target=wait, daemon=True).start()
+        while not client.get("busy").waiting:
+            time.sleep(0.01)
+    """,
+    "asyncio": """
+        import asyncio, evermind.aio
+        client = evermind.aio.Client(prefix="asyncio/")
+
+        async def hold(started):
+            async with client.lock("k", lease=600):
+                started.set()
+                await asyncio.sleep(600)
+
+        async def main():
+            await client.session(600)
+            await client.acquire("busy", lease=600)
+            started = asyncio.Event()
+            tasks = [*map(asyncio.create_task, (hold(started), client.lock("busy").acquire()))]
+            await started.wait()
+            while not (await client.get("busy")).waiting:
+                pass
+
+        asyncio.run(main())
+    """,
+}
+
+
+@pytest.mark.parametrize("api", UNCLOSED)
+def test_an_unclosed_client_exits_quietly(evermind_cluster: DevCluster, api: str) -> None:
+    run_code(evermind_cluster, UNCLOSED[api])
+    with evermind_cluster.client(prefix=f"{api}/") as client:
+        eventually(lambda: client.get("k") is None and not waiting(client, "busy"))
+
+
+def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> None:
+    code = """
+        import asyncio, evermind.aio
+        asyncio.new_event_loop().run_until_complete(evermind.aio.Client().get("k"))
+    """
+    # Python hides these by default, and reports the loop itself.
+    run_code(evermind_cluster, code, "-Wignore::ResourceWarning")
+
+
+def test_gevent(evermind_cluster: DevCluster) -> None:
+    code = """
+        from gevent import monkey
+        monkey.patch_all()
+        import asyncio, time, gevent, evermind
+        client, other = evermind.Client(prefix="gevent/"), evermind.Client(prefix="gevent/")
+        lock, count = client.lock("k", lease=600, wait=60), 0
+
+        @lock
+        def increment():
+            global count
+            seen = count
+            gevent.sleep(0.001)
+            count = seen + 1
+
+        gevent.joinall([gevent.spawn(increment) for _ in range(20)], raise_error=True)
+        print(count, asyncio._get_running_loop())
+
+        with lock:
+            waiter = gevent.spawn(other.lock("k").acquire)
+            while not client.get("k").waiting:
+                pass
+            waiter.kill()
+            while client.get("k").waiting:
+                pass
+
+        with client.lock("busy", lease=6) as held:
+            # This greenlet does not yield until it sees a renewal.
+            left = held.remaining()
+            while left >= (left := held.remaining()) > 0:
+                monkey.get_original("time", "sleep")(0.01)
+
+        lock = other.lock("lost", on_lost=lambda error: print("lost"))
+        lock.acquire()
+        watcher = gevent.spawn(lock.held.lost.wait, 60)
+        gevent.sleep(0)
+        other.close()
+        print(watcher.get())
+    """
+    assert run_code(evermind_cluster, code).split() == ["20", "None", "lost", "True"]
