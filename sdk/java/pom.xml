@@ -20,6 +20,8 @@
   <modules>
     <module>evermind-sdk</module>
     <module>evermind-junit</module>
+    <module>evermind-shedlock</module>
+    <module>evermind-spring-integration</module>
     <module>conformance</module>
     <module>examples</module>
     <module>fencing</module>

@@ -68,7 +68,7 @@ case ${1:-} in
   format) maven spotless:apply ;;
   test) run_tests ;;
   nightly)
-    maven --projects evermind-sdk,evermind-junit package javadoc:javadoc
+    maven --projects evermind-shedlock,evermind-spring-integration --also-make -DskipTests package javadoc:javadoc
     # Java 21 and later stop the HTTP client in another way.
     newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
     newest=${EVERMIND_NEWEST_JAVA:-$newest}
@@ -76,7 +76,7 @@ case ${1:-} in
       echo "Java 21 or later was not found; hint: set EVERMIND_NEWEST_JAVA to its bin/java" >&2
       exit 1
     fi
-    run_tests -Djvm="$newest"
+    run_tests -Djvm="$newest" -DexcludedGroups=
     ;;
   driver) driver ;;
   counter) counter ;;
