@@ -1,0 +1,1 @@
+"""Adapters for other software: `tasks` for Celery and cron, and `tooz` for OpenStack."""

@@ -1,0 +1,136 @@
+"""Run a task once at a time, whichever scheduler starts it: Celery, cron or another."""
+
+import contextlib
+import functools
+import inspect
+import logging
+import re
+import string
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, ParamSpec, Protocol, TypeVar, overload
+
+import evermind
+from evermind import aio
+from evermind._time import DAY, Duration, now, seconds
+
+__all__ = ["skip_if_locked"]
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+_log = logging.getLogger("evermind")
+
+
+class _Decorator(Protocol):
+    def __call__(self, task: Callable[_P, _R], /) -> Callable[_P, _R | None]: ...
+
+
+class _AsyncDecorator(Protocol):
+    def __call__(
+        self, task: Callable[_P, Awaitable[_R]], /
+    ) -> Callable[_P, Coroutine[Any, Any, _R | None]]: ...
+
+
+@overload
+def skip_if_locked(
+    client: evermind.Client, key: str, *, min_hold: Duration = 0, lease: Duration | None = None
+) -> _Decorator: ...
+@overload
+def skip_if_locked(
+    client: aio.Client, key: str, *, min_hold: Duration = 0, lease: Duration | None = None
+) -> _AsyncDecorator: ...
+def skip_if_locked(
+    client: evermind.Client | aio.Client,
+    key: str,
+    *,
+    min_hold: Duration = 0,
+    lease: Duration | None = None,
+) -> Any:
+    """Decorate a function so that it runs under a lock, and is skipped while the lock is held.
+
+    A skipped call returns `None` at once, and is logged at INFO. If the lock cannot be requested,
+    the call raises an `EvermindError` and does not run. If the lock is lost, the call raises
+    `LockLost`: an async function is cancelled, and any other runs to its end first.
+
+    Args:
+        client: An `evermind.aio.Client` for an async function, otherwise an `evermind.Client`.
+        key: The lock's key, as a format string over the function's parameters: `"sync/{user_id}"`.
+            An argument must format the same in every process, as strings and numbers do.
+        min_hold: Keep the lock for this many seconds after the start, even if the function
+            returns or raises earlier. The call does not wait for that. It stops a machine whose
+            clock is late from running a short job again. At most 24 hours.
+        lease: The seconds for which the lock stays held if the process dies. The default is 10 or
+            `min_hold`, whichever is longer. It does not limit the run time.
+    """
+    hold = seconds("min_hold", min_hold, most=DAY)
+    # A release cannot keep the lock beyond its lease.
+    lease = max(10, hold) if lease is None else seconds("lease", lease, max(hold, 0.001), DAY)
+
+    def decorate(task: Callable[..., Any]) -> Callable[..., Any]:
+        if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):
+            raise TypeError("a generator would run after the release: use a plain function")
+        key_of = _formatter(key, inspect.signature(task))
+        is_async = inspect.iscoroutinefunction(task)
+
+        if isinstance(client, evermind.Client) and not is_async:
+
+            @functools.wraps(task)
+            def run(*args: Any, **kwargs: Any) -> Any:
+                name = key_of(*args, **kwargs)
+                with contextlib.ExitStack() as stack:
+                    try:
+                        held = stack.enter_context(client.lock(name, lease=lease, wait=0))
+                    except evermind.LockNotAcquired as refusal:
+                        _log.info("skipped a run: %s", refusal)
+                        return None
+                    until = now() + hold
+                    try:
+                        return task(*args, **kwargs)
+                    finally:
+                        # Leaving the block reports a loss, unless the task has raised.
+                        with contextlib.suppress(evermind.LockLost):
+                            held.release(after=max(0, until - now()))
+
+            return run
+
+        if isinstance(client, aio.Client) and is_async:
+
+            @functools.wraps(task)
+            async def run_async(*args: Any, **kwargs: Any) -> Any:
+                name = key_of(*args, **kwargs)
+                async with contextlib.AsyncExitStack() as stack:
+                    try:
+                        lock = client.lock(name, lease=lease, wait=0)
+                        held = await stack.enter_async_context(lock)
+                    except evermind.LockNotAcquired as refusal:
+                        _log.info("skipped a run: %s", refusal)
+                        return None
+                    until = now() + hold
+                    try:
+                        return await task(*args, **kwargs)
+                    finally:
+                        with contextlib.suppress(evermind.LockLost):
+                            await held.release(after=max(0, until - now()))
+
+            return run_async
+
+        raise TypeError(
+            "an async function needs an evermind.aio.Client, and any other an evermind.Client"
+        )
+
+    return decorate
+
+
+def _formatter(key: str, signature: inspect.Signature) -> Callable[..., str]:
+    if not isinstance(key, str) or not key:
+        raise TypeError('key must be a non-empty str, such as "report" or "sync/{user_id}"')
+    for _, field, _, _ in string.Formatter().parse(key):
+        if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
+            raise ValueError(f"the key has {{{field}}}, but the parameters are {signature}")
+
+    def key_of(*args: Any, **kwargs: Any) -> str:
+        # Binding gives f(1), f(x=1) and a default of 1 the same key.
+        bound = signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return key.format_map(bound.arguments)
+
+    return key_of

@@ -1,0 +1,19 @@
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from evermind.testing import DevCluster
+
+README = (Path(__file__).parents[2] / "README.md").read_text()
+
+
+@pytest.mark.parametrize("title", ["Celery and cron", "tooz"])
+def test_the_code_of_a_section_runs(evermind_cluster: DevCluster, title: str) -> None:
+    section = README.split(f"\n## {title}\n")[1].split("\n## ")[0]
+    (code,) = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
+    env = {**os.environ, **evermind_cluster.env}
+    subprocess.run([sys.executable, "-c", code], env=env, check=True, timeout=120)

@@ -1,0 +1,138 @@
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+import evermind
+from evermind import aio
+from evermind.integrations.tasks import skip_if_locked
+from evermind.testing import DevCluster
+
+Body = Callable[..., Any]
+Guard = Callable[..., Body]
+
+
+@pytest.fixture
+def client(
+    evermind_cluster: DevCluster, force_key: str, request: pytest.FixtureRequest
+) -> Iterator[evermind.Client]:
+    with evermind.Client(
+        evermind_cluster.endpoints, api_key=force_key, prefix=request.node.name
+    ) as client:
+        yield client
+
+
+@pytest.fixture(params=["blocking", "async"])
+def guard(
+    client: evermind.Client, evermind_cluster: DevCluster, request: pytest.FixtureRequest
+) -> Guard:
+    """Return a function that decorates `body` as a task with the parameters (user, day)."""
+
+    def blocking(body: Body, key: str, **options: Any) -> Body:
+        @skip_if_locked(client, key, **options)
+        def task(user: object = "ann", day: int = 1) -> Any:
+            return body()
+
+        return task
+
+    def asynchronous(body: Body, key: str, **options: Any) -> Body:
+        async def main(*args: Any, **kwargs: Any) -> Any:
+            async with aio.Client(
+                evermind_cluster.endpoints,
+                api_key=evermind_cluster.api_key,
+                prefix=request.node.name,
+            ) as async_client:
+
+                @skip_if_locked(async_client, key, **options)
+                async def task(user: object = "ann", day: int = 1) -> Any:
+                    return await asyncio.to_thread(body)
+
+                return await task(*args, **kwargs)
+
+        return lambda *args, **kwargs: asyncio.run(main(*args, **kwargs))
+
+    return blocking if request.param == "blocking" else asynchronous
+
+
+def test_the_lock_is_held_only_during_the_run(client: evermind.Client, guard: Guard) -> None:
+    assert guard(lambda: client.get("job"), "job")() is not None
+    assert client.get("job") is None
+
+
+def test_a_run_is_skipped_only_for_its_own_key(
+    client: evermind.Client, guard: Guard, caplog: pytest.LogCaptureFixture
+) -> None:
+    task = guard(lambda: "ran", "job/{user}/{day}")
+    client.acquire("job/ann/1", lease=600)
+    with caplog.at_level(logging.INFO, "evermind"):
+        assert [task(), task("ann", 1), task(day=1, user="ann")] == [None] * 3
+    assert caplog.text.count("skipped a run") == 3
+    assert [task("bob"), task(day=2)] == ["ran"] * 2
+    assert guard(lambda: "ran", "job/{user[name]}/1")({"name": "ann"}) is None
+
+
+@pytest.mark.parametrize("divisor", [1, 0], ids=["returns", "raises"])
+def test_min_hold_outlasts_the_run(client: evermind.Client, guard: Guard, divisor: int) -> None:
+    task = guard(lambda: 1 / divisor, "job", min_hold=timedelta(minutes=10))
+    if divisor:
+        assert task() == 1
+    else:
+        with pytest.raises(ZeroDivisionError):
+            task()
+    assert task() is None
+    info = client.get("job")
+    assert info is not None
+    assert info.released
+    assert info.expires_in > 500
+
+
+def test_min_hold_counts_from_the_start(client: evermind.Client, guard: Guard) -> None:
+    guard(lambda: time.sleep(0.3), "job", min_hold=0.3, lease=600)()
+    assert client.get("job") is None
+
+
+def test_a_refusal_inside_the_task_is_not_a_skip(client: evermind.Client, guard: Guard) -> None:
+    client.acquire("other", lease=600)
+    with pytest.raises(evermind.LockNotAcquired):
+        guard(lambda: client.acquire("other", wait=0), "job")()
+
+
+@pytest.mark.parametrize(("divisor", "error"), [(1, evermind.LockLost), (0, ZeroDivisionError)])
+def test_a_loss_is_raised_unless_the_task_has_its_own_error(
+    client: evermind.Client, guard: Guard, divisor: int, error: type[Exception]
+) -> None:
+    def body() -> float:
+        info = client.get("job")
+        assert info is not None
+        client.force_release("job", info.fencing_token)
+        return 1 / divisor
+
+    with pytest.raises(error):
+        guard(body, "job", lease=600)()
+
+
+def test_a_failed_request_is_not_a_skip(evermind_cluster: DevCluster) -> None:
+    with evermind.Client(evermind_cluster.endpoints, api_key="evk_wrong") as client:
+        task = skip_if_locked(client, "job")(lambda: pytest.fail("ran without the lock"))
+        with pytest.raises(evermind.Unauthorized):
+            task()
+
+
+def test_wrong_arguments_fail_before_the_first_run(client: evermind.Client) -> None:
+    async def coroutine() -> None: ...
+
+    def generator() -> Iterator[None]:
+        yield
+
+    with pytest.raises(ValueError, match="lease must be from 60"):
+        skip_if_locked(client, "job", min_hold=60, lease=10)
+    with pytest.raises(ValueError, match=r"the key has \{name\}"):
+        skip_if_locked(client, "job/{name}")(lambda user: None)
+    with pytest.raises(TypeError, match="async function needs"):
+        skip_if_locked(client, "job")(coroutine)
+    with pytest.raises(TypeError, match="generator"):
+        skip_if_locked(client, "job")(generator)
