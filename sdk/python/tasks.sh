@@ -44,10 +44,11 @@ case ${1:-} in
     mapfile -t command < <(driver blocking_driver.py)
     server=$(command -v "${EVERMIND_BIN:-evermind}")
     "${EVERMIND_CONFORMANCE:-$(dirname "$server")/evermind-conformance}" -- "${command[@]}"
+    mapfile -t pins < <(grep -E '^(gevent|h11|pdoc|pytest)==' requirements-dev.txt)
     # The oldest and the newest supported version. pyenv needs PYENV_VERSION to find them.
     for version in 3.10 3.13; do
       python=$(PYENV_VERSION=$version "python$version" -c 'import sys; print(sys.executable)')
-      environment ".venv-$version" "$python" -c requirements-dev.txt gevent pdoc pytest
+      environment ".venv-$version" "$python" "${pins[@]}"
       ".venv-$version/bin/pytest" --quiet tests/client
     done
     ;;

@@ -33,7 +33,7 @@ def test_a_held_lock_is_refused_and_described(evermind_client: Client) -> None:
             with pytest.raises(TimeoutError, match="held by ann"):
                 pool.submit(client.lock("k", wait=0).__enter__).result()
     assert client.get("k") is None
-    with pytest.raises(evermind.LockLost):
+    with pytest.raises(evermind.LockLost, match="it was released"):
         held.check()
 
 

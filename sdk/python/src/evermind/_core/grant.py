@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from evermind._core.acquire import Granted, IsAlive, abandon, release
 from evermind._core.core import Core
-from evermind._errors import GRANT_ENDED, EvermindError, LockLost, is_unsure
+from evermind._errors import GRANT_ENDED, EvermindError, LockLost, closed, is_unsure
 from evermind._http.call import log
 from evermind._time import now
 
@@ -51,10 +51,11 @@ class Grant(ABC):
             return 0.0
         return max(0.0, self.deadline() - now())
 
-    def loss(self, why: object = "it was not renewed in time") -> LockLost:
-        """Return the error that describes the loss."""
+    def loss(self, why: object = None) -> LockLost:
+        """Return the error that explains why the lock is not held."""
         if self.core.is_inherited:
             why = "it belongs to the parent of this forked process"
+        why = why or ("it was released" if self.is_released else "it was not renewed in time")
         return self.error or LockLost(f"the lock {self.keys[0]!r} was lost: {why}", "lock_lost")
 
     async def begin(self, in_block: bool) -> None:
@@ -65,7 +66,7 @@ class Grant(ABC):
             if pending := self._pending():
                 await asyncio.wait([pending])
             if self.core.transport.closing.done():
-                await self.core.transport.pause(0)
+                raise closed()
             if not self.remaining():
                 raise self.lose(None)
         except BaseException:
@@ -77,7 +78,7 @@ class Grant(ABC):
     def lose(self, cause: EvermindError | None) -> LockLost:
         """Report the loss. Only the first cause counts."""
         if not self.error:
-            self.error = self.loss(cause) if cause else self.loss()
+            self.error = self.loss(cause)
             self.error.__cause__ = cause
             log.info("%s", self.error)
             self._end()

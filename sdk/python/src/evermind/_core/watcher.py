@@ -74,9 +74,9 @@ class Watcher:
                 if not page.get("cursor"):
                     break
                 query["cursor"] = page["cursor"]
-        events = []
+        events: list[dict[str, Any]] = []
         for lock in locks:
-            common = {name: lock[name] for name in ("key", "mode", "limit") if name in lock}
+            common: dict[str, Any] = {n: lock[n] for n in ("key", "mode", "limit") if n in lock}
             for holder in holders(lock):
                 self._listed.setdefault(lock["key"], []).append(holder["fencingToken"])
                 events.append({"type": "held", **common, **holder})
