@@ -11,7 +11,8 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
-// The classes of errors, for [errors.Is]. An [Error] with an unknown code has no class.
+// The classes of errors, for [errors.Is]. An [Error] with an unknown code has no class. An error
+// also matches the class of its cause, so test for [ErrLockLost] first.
 var (
 	// ErrNotAcquired means that the lock was still held when the wait ended, or that another client
 	// evicted the waiter.

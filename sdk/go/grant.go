@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -39,7 +40,18 @@ type Grant struct {
 
 // Remaining returns the time for which the lock is guaranteed to be held, unless it is released. It
 // counts from before the request, allows 1 % for clock drift, and is negative after the deadline.
+// The wall clock counts too, because the monotonic clock stops while the machine sleeps: setting the
+// wall clock forward shortens the result until the next extend.
 func (g Grant) Remaining() time.Duration { return g.deadline.Left() }
+
+// String describes the grant without its uuid.
+func (g Grant) String() string { return fmt.Sprintf("lock %q with token %d", g.Key, g.Token) }
+
+// GoString keeps the uuid out of the format %#v.
+func (g Grant) GoString() string { return g.String() }
+
+// LogValue implements [slog.LogValuer], and omits the uuid.
+func (g Grant) LogValue() slog.Value { return slog.StringValue(g.String()) }
 
 // grantBody is the response to an acquire or an extend.
 type grantBody struct {

@@ -3,7 +3,6 @@ package evermind
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -209,7 +208,7 @@ func (l *Lock) Token() int64 { return l.grant.Token }
 func (l *Lock) FenceFrom() int64 { return l.grant.FenceFrom }
 
 // String describes the lock without its uuid.
-func (l *Lock) String() string { return fmt.Sprintf("lock %q with token %d", l.Key(), l.Token()) }
+func (l *Lock) String() string { return l.grant.String() }
 
 // GoString keeps the uuid out of the format %#v.
 func (l *Lock) GoString() string { return l.String() }

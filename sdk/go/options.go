@@ -10,7 +10,8 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
-// Forever makes [WithWait] wait until the lock is granted or the context is done.
+// Forever makes [WithWait] wait until the lock is granted or the context is done. Like any call,
+// the acquire still fails with [ErrUnavailable] after an outage of 30 s; [Client.Campaign] does not.
 const Forever time.Duration = math.MaxInt64
 
 const day = 24 * time.Hour

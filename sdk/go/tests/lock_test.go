@@ -168,12 +168,13 @@ func TestPrintedValuesHaveNoSecret(t *testing.T) {
 	session := must(client.NewSession(ctx, time.Hour))
 	lock := must(session.Lock(ctx, "k"))
 	defer lock.Unlock(ctx)
+	grant := must(client.Acquire(ctx, "plain"))
 	var printed strings.Builder
-	for _, value := range []any{server.Config, &server.Config, client, session, lock} {
+	for _, value := range []any{server.Config, &server.Config, client, session, lock, grant} {
 		fmt.Fprintf(&printed, "%v %+v %#v\n", value, value, value)
 		slog.New(slog.NewJSONHandler(&printed, nil)).Info("", "value", value)
 	}
-	for _, secret := range []string{server.Config.APIKey, lock.UUID(), "evs_"} {
+	for _, secret := range []string{server.Config.APIKey, lock.UUID(), grant.UUID, "evs_"} {
 		if strings.Contains(printed.String(), secret) {
 			t.Errorf("%s is in %s", secret, &printed)
 		}
