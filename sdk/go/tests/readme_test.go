@@ -47,11 +47,24 @@ func TestReadmeSnippetsAreFromTestedCode(t *testing.T) {
 	}
 }
 
-func TestFixtureIgnoresTheUsersVariables(t *testing.T) {
-	t.Setenv("EVERMIND_DATA_DIR", "/dev/null/data")
-	t.Setenv("EVERMIND_API_KEY", "another")
+func TestFixtureServesAClient(t *testing.T) {
 	client := evermindtest.Start(t).Client(t)
 	must(client.Acquire(ctx, "k"))
+}
+
+func TestFixtureHidesTheUsersSettings(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "evermind")
+	text := "#!/bin/sh\necho \"<$EVERMIND_API_KEY> $XDG_CONFIG_HOME $XDG_RUNTIME_DIR\" >&2\n"
+	expect(t, os.WriteFile(script, []byte(text), 0o700), nil)
+	t.Setenv("EVERMIND_BIN", script)
+	for _, name := range []string{"EVERMIND_API_KEY", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"} {
+		t.Setenv(name, "of-the-user")
+	}
+	// The error has the standard error of the command.
+	err := errorOf(evermindtest.Launch())
+	if err == nil || !strings.Contains(err.Error(), "<>") || strings.Contains(err.Error(), "of-the-user") {
+		t.Fatalf("got %v", err)
+	}
 }
 
 func TestFixtureExplainsAMissingServer(t *testing.T) {
