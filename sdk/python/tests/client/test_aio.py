@@ -44,7 +44,12 @@ def test_a_loss_that_the_block_causes_cancels_nothing_after_it(client: aio.Clien
     asyncio.run(main())
 
 
-def test_a_cancelled_block_stays_cancelled_and_releases(client: aio.Client) -> None:
+def test_a_cancelled_block_stays_cancelled_and_releases(
+    client: aio.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Without an idle connection, the release is still unsent when it is cancelled.
+    monkeypatch.setattr("evermind._http.endpoint._IDLE_COUNT_MAX", 0)
+
     async def main() -> None:
         started = asyncio.Event()
 
@@ -79,7 +84,8 @@ def test_an_acquire_in_another_task_belongs_to_its_caller(client: aio.Client) ->
 def test_no_task_outlives_a_closed_client(client: aio.Client) -> None:
     async def main() -> None:
         async with client:
-            await client.lock("a", lease=600).acquire()
+            lock = client.lock("a", lease=600)
+            await lock.acquire()
             await (await client.session(600)).lock("b").acquire()
             wait = asyncio.create_task(client.lock("a").acquire())
             while (info := await client.get("a")) and not info.waiting:
@@ -87,6 +93,8 @@ def test_no_task_outlives_a_closed_client(client: aio.Client) -> None:
         assert asyncio.all_tasks() == {asyncio.current_task()}
         with pytest.raises(evermind.ClientClosed):
             await wait
+        with pytest.raises(evermind.LockLost, match="closed"):
+            await lock.release()
 
     asyncio.run(main())
 

@@ -180,6 +180,16 @@ def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> Non
         eventually(lambda: client.get("a") is client.get("b") is None)
 
 
+def test_a_release_after_closing_reports_the_loss(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    lock.acquire()
+    evermind_client.close()
+    with pytest.raises(evermind.LockLost, match="closed"):
+        lock.release()
+    with pytest.raises(RuntimeError, match="does not hold"):
+        lock.release()
+
+
 def test_a_forgotten_client_stops_unless_it_holds_a_lock(evermind_cluster: DevCluster) -> None:
 
     before = set(threading.enumerate())

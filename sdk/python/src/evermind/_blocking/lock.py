@@ -71,6 +71,7 @@ class HeldLock(Lease):
             LockLost: The lock was lost before its release.
         """
         after_ms = millis("after", after, 0)
+        self._grant.is_returned = True
         try:
             self._runner.call(self._grant.release, after_ms, shield=True)
         except ClientClosed:

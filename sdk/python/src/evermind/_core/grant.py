@@ -18,7 +18,9 @@ class Grant(ABC):
     on_lost: Callable[[LockLost], None] | None = None
     is_held = True
     is_released = False
-    """True once the release has begun."""
+    """True once the release has begun, which a closing client does by itself."""
+    is_returned = False
+    """True once the holder has asked for the release."""
     session: IsAlive | None = None
     _in_block = False
 

@@ -39,7 +39,7 @@ class Holds(Generic[H]):
     def add(self, caller: object, in_block: bool, grant: Grant, handle: H) -> None:
         """Record a grant."""
         for hold in self._holds[:]:
-            if hold.grant.is_released and not hold.in_block:
+            if hold.grant.is_returned and not hold.in_block:
                 self._remove(hold)
         self._holds.append(_Hold(caller, in_block, grant, handle))
         if in_block:
@@ -48,7 +48,7 @@ class Holds(Generic[H]):
     def newest(self, caller: object) -> H:
         """Return the caller's newest grant."""
         for hold in self._holds[::-1]:
-            if hold.caller == caller and (hold.in_block or not hold.grant.is_released):
+            if hold.caller == caller and (hold.in_block or not hold.grant.is_returned):
                 handle: H = hold.handle
                 return handle
         raise RuntimeError("this thread or task does not hold the lock: acquire it first")

@@ -60,6 +60,7 @@ class HeldLock(Lease):
             LockLost: The lock was lost before its release.
         """
         after_ms = millis("after", after, 0)
+        self._grant.is_returned = True
         if self._grant.core.is_inherited:
             raise self._grant.loss()
         if not self._has_cancelled:
