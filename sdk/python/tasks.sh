@@ -44,7 +44,7 @@ case ${1:-} in
     mapfile -t command < <(driver blocking_driver.py)
     server=$(command -v "${EVERMIND_BIN:-evermind}")
     "${EVERMIND_CONFORMANCE:-$(dirname "$server")/evermind-conformance}" -- "${command[@]}"
-    mapfile -t pins < <(grep -E '^(gevent|h11|pdoc|pytest)==' requirements-dev.txt)
+    mapfile -t pins < <(grep -E '^(gevent|h11|pdoc|pytest|typing-extensions)==' requirements-dev.txt)
     # The oldest and the newest supported version. pyenv needs PYENV_VERSION to find them.
     for version in 3.10 3.13; do
       python=$(PYENV_VERSION=$version "python$version" -c 'import sys; print(sys.executable)')
@@ -55,7 +55,7 @@ case ${1:-} in
   docs)
     tools
     .venv/bin/pdoc --docformat google --output-directory build/docs \
-      evermind evermind.aio evermind.testing
+      evermind evermind.aio evermind.testing evermind.integrations
     ;;
   driver) driver driver.py ;;
   counter)
