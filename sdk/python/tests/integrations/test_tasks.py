@@ -115,6 +115,21 @@ def test_a_loss_is_raised_unless_the_task_has_its_own_error(
         guard(body, "job", lease=600)()
 
 
+def test_a_loss_cancels_an_async_task(evermind_cluster: DevCluster, force_key: str) -> None:
+    client = aio.Client(evermind_cluster.endpoints, api_key=force_key)
+
+    @skip_if_locked(client, "cancelled", lease=3)
+    async def task() -> None:
+        info = await client.get("cancelled")
+        assert info is not None
+        await client.force_release("cancelled", info.fencing_token)
+        await asyncio.sleep(60)
+        pytest.fail("ran on without the lock")
+
+    with pytest.raises(evermind.LockLost):
+        asyncio.run(task())
+
+
 def test_a_failed_request_is_not_a_skip(evermind_cluster: DevCluster) -> None:
     with evermind.Client(evermind_cluster.endpoints, api_key="evk_wrong") as client:
         task = skip_if_locked(client, "job")(lambda: pytest.fail("ran without the lock"))
