@@ -41,8 +41,9 @@ case "${1:-}" in
     run_tests . "${nightly_modules[@]}"
     ;;
   driver)
-    go build -o internal/conformance/driver ./internal/conformance
-    echo "$PWD/internal/conformance/driver"
+    # A data race ends the driver, and so fails its case.
+    go build -race -o internal/conformance/driver ./internal/conformance
+    printf '%s\n' env 'GORACE=halt_on_error=1 atexit_sleep_ms=0' "$PWD/internal/conformance/driver"
     ;;
   counter)
     go -C examples/fencing build -o worker/worker ./worker
