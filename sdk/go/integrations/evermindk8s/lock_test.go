@@ -175,7 +175,8 @@ func TestLostResponsesDoNotEndTheTerm(t *testing.T) {
 
 func TestSlowResponsesAreAddedToTheLease(t *testing.T) {
 	e := newElection(t)
-	const lease, latency = 10 * time.Second, 2 * time.Second
+	// A read of an idle cluster can overstate the lease by 1 s, so the latency must be well above that.
+	const lease, latency = 20 * time.Second, 4 * time.Second
 	a := &candidate{election: e}
 	a.inject(func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		response := httptest.NewRecorder()
@@ -187,11 +188,11 @@ func TestSlowResponsesAreAddedToTheLease(t *testing.T) {
 	lock, err := evermindk8s.NewLock(a.connect(), e.key, "a")
 	e.must(err)
 	observer := server.Client(t)
-	e.must(lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 10}))
+	e.must(lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 20}))
 	returned := time.Now()
 	holder, err := observer.Get(t.Context(), e.key)
 	e.must(err)
-	if left := holder.ExpiresIn + time.Since(returned); left < lease*85/100 {
+	if left := holder.ExpiresIn + time.Since(returned); left < lease*88/100 {
 		t.Errorf("Create returned with only %v of the lease left", left)
 	}
 }
