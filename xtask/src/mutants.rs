@@ -39,7 +39,7 @@ pub(crate) struct Mutants {
     /// Record the seeds that found the bugs.
     #[arg(long)]
     update: bool,
-    /// Try only the bugs in the two clients, which need no simulation.
+    /// Try only the bugs in the clients, which need no simulation.
     #[arg(long)]
     clients: bool,
     /// Try only the bugs that the simulator must find.

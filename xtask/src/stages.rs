@@ -16,77 +16,14 @@ use anyhow::{Result, bail, ensure};
 
 use self::report::{Report, Verdict};
 pub(crate) use self::stage::{Extent, Part};
-use self::stage::{Found, Need, Stage};
+use self::stage::{Found, Stage};
+use crate::need::{
+    CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, NODE, NPM, POSTGRESQL, PROMETHEUS, PROMTOOL,
+    RCLONE, RUSTFMT, SHELLCHECK, SYSTEMD, TAR, TYPOS,
+};
+use crate::ports::{GO, JAVA, PYTHON};
 use crate::workspace::Workspace;
-use crate::{dist, process, tidy};
-
-const CARGO_DENY: Need = Need {
-    program: "cargo-deny",
-    install: "cargo install --locked cargo-deny@0.19.0",
-};
-const CHROMIUM: Need = Need {
-    program: "chromium",
-    install: "apt-get install chromium",
-};
-const CLIPPY: Need = Need {
-    program: "cargo-clippy",
-    install: "rustup component add clippy",
-};
-const DOCKER_COMPOSE: Need = Need {
-    program: "docker-compose",
-    install: "apt-get install docker-compose",
-};
-const GIT: Need = Need {
-    program: "git",
-    install: "apt-get install git",
-};
-const NODE: Need = Need {
-    program: "node",
-    install: "apt-get install nodejs (20.19 or newer)",
-};
-const NPM: Need = Need {
-    program: "npm",
-    install: "apt-get install npm",
-};
-const PROMETHEUS: Need = Need {
-    program: "prometheus",
-    install: "apt-get install prometheus",
-};
-const PROMTOOL: Need = Need {
-    program: "promtool",
-    install: "apt-get install prometheus",
-};
-/// The database server itself is not in the path. This command is, and is installed with the
-/// server.
-const POSTGRESQL: Need = Need {
-    program: "pg_createcluster",
-    install: "apt-get install postgresql",
-};
-/// Debian 12's rclone has no `serve s3`.
-const RCLONE: Need = Need {
-    program: "rclone",
-    install: "micromamba install -c conda-forge rclone (1.65 or newer)",
-};
-const RUSTFMT: Need = Need {
-    program: "rustfmt",
-    install: "rustup component add rustfmt",
-};
-const SHELLCHECK: Need = Need {
-    program: "shellcheck",
-    install: "apt-get install shellcheck",
-};
-const SYSTEMD: Need = Need {
-    program: "systemd-analyze",
-    install: "apt-get install systemd",
-};
-const TAR: Need = Need {
-    program: "tar",
-    install: "apt-get install tar",
-};
-const TYPOS: Need = Need {
-    program: "typos",
-    install: "pip install typos==1.53.0",
-};
+use crate::{dist, need, process, tidy};
 
 /// The fastest come first, so that small mistakes show early.
 #[rustfmt::skip]
@@ -108,7 +45,11 @@ const STAGES: &[Stage] = &[
     Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
     Stage::new("s3", Part::Test, Extent::Usual, &[RCLONE], testing::s3),
     Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
+    Stage::new("python", Part::Clients, Extent::Usual, PYTHON.needs, |w, _| clients::port(w, &PYTHON)),
+    Stage::new("go", Part::Clients, Extent::Usual, GO.needs, |w, _| clients::port(w, &GO)),
+    Stage::new("java", Part::Clients, Extent::Usual, JAVA.needs, |w, _| clients::port(w, &JAVA)),
     Stage::new("conformance", Part::Clients, Extent::Usual, &[], clients::conformance),
+    Stage::new("counter", Part::Clients, Extent::Usual, &[need::PYTHON, POSTGRESQL], clients::counter),
     Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),

@@ -1,5 +1,5 @@
-//! Seeded bugs in the two clients, and one in a rule that the simulation hardly reaches: the
-//! patches in `client/mutants`, `sdk/typescript/mutants` and `lock/mutants`.
+//! Seeded bugs in the clients, and one in a rule that the simulation hardly reaches: the patches in
+//! the directories of [`CLIENTS`].
 //!
 //! The first line of a patch describes the bug, and the second line names the test that must fail:
 //! for a client, a case of the conformance suite.
@@ -15,6 +15,7 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::conformance::{Runner, rust_driver, typescript_driver};
+use crate::ports::{GO, JAVA, PYTHON};
 use crate::process;
 use crate::workspace::Workspace;
 
@@ -34,6 +35,21 @@ const CLIENTS: &[Client] = &[
         name: "sdk",
         patches: "sdk/typescript/mutants",
         test: typescript_cases,
+    },
+    Client {
+        name: "python",
+        patches: "sdk/python/mutants",
+        test: |testbed, cases| run_cases(testbed, &PYTHON.driver(&testbed.copy)?, cases),
+    },
+    Client {
+        name: "go",
+        patches: "sdk/go/mutants",
+        test: |testbed, cases| run_cases(testbed, &GO.driver(&testbed.copy)?, cases),
+    },
+    Client {
+        name: "java",
+        patches: "sdk/java/mutants",
+        test: |testbed, cases| run_cases(testbed, &JAVA.driver(&testbed.copy)?, cases),
     },
 ];
 
@@ -61,7 +77,7 @@ struct Outcome {
 
 /// One seeded bug.
 pub(crate) struct Patch {
-    /// `client/NAME`, `lock/NAME` or `sdk/NAME`.
+    /// The name of the client and of the patch, such as `go/deadline-from-response`.
     pub(crate) name: String,
     pub(crate) about: String,
     /// The test that must fail.

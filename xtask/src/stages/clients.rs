@@ -1,19 +1,64 @@
-//! Runs the conformance suite with each client.
+//! Checks the Python, Go and Java clients, and runs the tests that all clients share.
 
 use std::thread;
 
 use anyhow::{Result, ensure};
 
 use crate::conformance::{Outcome, Runner, rust_driver, typescript_driver};
+use crate::ports::{PORTS, Port};
 use crate::process;
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 
-/// Checks the Rust client, and the TypeScript SDK if Node is installed. Both run at once, because
-/// the cases spend most of their time waiting.
+/// The number of clients that run the conformance suite at once. The cases spend most of their time
+/// waiting, but some have time limits that a crowded machine would miss.
+const CONCURRENT_SUITES: usize = 2;
+
+/// The number of lines at the end of a failed task's output that are repeated in the report.
+const FAILURE_LINES: usize = 40;
+
+/// Runs the linters and the tests of one port.
+pub(super) fn port(workspace: &Workspace, port: &Port) -> Result<Found> {
+    script(workspace, &format!("{} lint", port.script()))?;
+    script(workspace, &format!("{} test", port.script())).map(Found::Passed)
+}
+
+/// Lets the clients whose toolchains are installed increment one fenced counter, under faults.
+pub(super) fn counter(workspace: &Workspace, extent: Extent) -> Result<Found> {
+    let ports = PORTS.iter().filter(|port| port.is_usable(workspace));
+    let mut languages: Vec<&str> = ports.map(|port| port.name).chain(["rust"]).collect();
+    if workspace.has("node") && workspace.has("npm") {
+        languages.push("typescript");
+    }
+    let mut command = "tests/counter/main.py --seconds 25".to_owned();
+    // By default the script needs all languages, and fails without one.
+    if extent < Extent::All {
+        command = format!("{command} --languages {}", languages.join(","));
+    }
+    script(workspace, &command).map(Found::Passed)
+}
+
+/// Runs a shell command with the server that the other tests built. Returns its last line, which is
+/// its summary.
+fn script(workspace: &Workspace, line: &str) -> Result<String> {
+    let mut command = workspace.program("sh", &["-c", &format!("{line} >&2")]);
+    command.env("EVERMIND_BIN", workspace.build_binaries()?.join("evermind"));
+    let (is_passed, output) = process::watched(command)?;
+    let lines: Vec<&str> = output.lines().collect();
+    let last = lines[lines.len().saturating_sub(FAILURE_LINES)..].join("\n");
+    ensure!(is_passed, "{line} failed\n{last}");
+    // On stdout, where CI collects the checks that did not run.
+    for line in lines.iter().filter(|line| line.starts_with("not run: ")) {
+        println!("{line}");
+    }
+    Ok(lines.last().copied().unwrap_or_default().to_owned())
+}
+
+/// Runs the conformance suite with the Rust client, and with each client whose toolchain is
+/// installed.
 pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found> {
     let runner = Runner::build(workspace)?;
-    let mut drivers = vec![("Rust", rust_driver(&workspace.target_dir()?))];
+    let mut drivers = vec![("rust", rust_driver(&workspace.target_dir()?))];
     let mut skipped = Vec::new();
     if workspace.has("node") && workspace.has("npm") {
         let directory = workspace.root().join("sdk/typescript");
@@ -22,17 +67,26 @@ pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found
             install.current_dir(directory);
             process::run(install)?;
         }
-        drivers.push(("TypeScript", typescript_driver(workspace.root())?));
+        drivers.push(("typescript", typescript_driver(workspace.root())?));
     } else {
-        skipped.push("TypeScript: node or npm is not installed".to_owned());
+        skipped.push("typescript: node or npm is not installed".to_owned());
     }
-    let results: Vec<Result<Vec<Outcome>>> = thread::scope(|scope| {
-        let runs: Vec<_> = (drivers.iter())
-            .map(|(_, driver)| scope.spawn(|| runner.run(driver, &[])))
-            .collect();
-        let runs = runs.into_iter();
-        runs.map(|run| run.join().expect("no panic")).collect()
-    });
+    for port in &PORTS {
+        if port.is_usable(workspace) {
+            drivers.push((port.name, port.driver(workspace.root())?));
+        } else {
+            skipped.push(format!("{}: its toolchain is not installed", port.name));
+        }
+    }
+    let mut results: Vec<Result<Vec<Outcome>>> = Vec::new();
+    for drivers in drivers.chunks(CONCURRENT_SUITES) {
+        thread::scope(|scope| {
+            let runs: Vec<_> = (drivers.iter())
+                .map(|(_, driver)| scope.spawn(|| runner.run(driver, &[])))
+                .collect();
+            results.extend(runs.into_iter().map(|run| run.join().expect("no panic")));
+        });
+    }
     let (mut notes, mut failed) = (Vec::new(), Vec::new());
     for ((client, _), outcomes) in drivers.iter().zip(results) {
         let mut passed = 0;

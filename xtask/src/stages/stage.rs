@@ -2,15 +2,8 @@
 
 use anyhow::Result;
 
+use crate::need::Need;
 use crate::workspace::Workspace;
-
-/// A tool that a stage needs.
-pub(crate) struct Need {
-    /// The name of the executable.
-    pub(crate) program: &'static str,
-    /// The command that installs it.
-    pub(crate) install: &'static str,
-}
 
 /// The set of stages that `cargo xtask test` runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +72,6 @@ impl Stage {
 
     /// Returns the first required tool that is not installed.
     pub(crate) fn missing(&self, workspace: &Workspace) -> Option<&'static Need> {
-        self.needs.iter().find(|need| !workspace.has(need.program))
+        self.needs.iter().find(|need| !need.is_met(workspace))
     }
 }
