@@ -19,6 +19,18 @@ updates:
     groups:
       minor:
         update-types: [minor, patch]
+  - package-ecosystem: pip
+    directory: /sdk/python
+    schedule:
+      interval: monthly
+  - package-ecosystem: gomod
+    directories: [/sdk/go, /sdk/go/integrations/*, /sdk/go/examples/*]
+    schedule:
+      interval: monthly
+  - package-ecosystem: maven
+    directory: /sdk/java
+    schedule:
+      interval: monthly
   - package-ecosystem: github-actions
     directory: /
     schedule:

@@ -23,9 +23,10 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run.
-        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, packages, kubernetes]
+        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, sdks, packages, kubernetes]
         exclude:
           - part: ${{ github.event_name == 'schedule' && 'none' || 'nightly' }}
+          - part: ${{ github.event_name == 'schedule' && 'none' || 'sdks' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'kubernetes' }}
     container:
