@@ -10,7 +10,7 @@ from evermind._blocking.engine import Engine
 from evermind._blocking.runner import Runner
 from evermind._core.core import Core
 from evermind._core.grant import Grant
-from evermind._core.holds import Holds, Take, refuse_reentry, wait_of
+from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
 from evermind._errors import ClientClosed, LockLost, LockNotAcquired
 from evermind._options import Terms
 from evermind._records import Lease
@@ -129,7 +129,7 @@ class Lock:
             EvermindError: The cluster refused the call, or was unavailable for 30 s.
         """
         try:
-            self._acquire(wait_of(self._terms, blocking, timeout), in_block=False)
+            self._acquire(wait_of(self._terms, blocking, timeout), block=None)
         except LockNotAcquired as error:
             if error.code == "evicted":
                 raise
@@ -141,11 +141,11 @@ class Lock:
         self.held.release(after)
 
     def __enter__(self) -> HeldLock:
-        return self._acquire(self._terms.wait, in_block=True)
+        return self._acquire(self._terms.wait, calling_block())
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
-            self._holds.leave_block(threading.get_ident()).release()
+            self._holds.leave_block(threading.get_ident(), calling_block()).release()
         except LockLost:
             if kind is None:
                 raise
@@ -163,11 +163,11 @@ class Lock:
 
         return locked
 
-    def _acquire(self, wait: float, in_block: bool) -> HeldLock:
+    def _acquire(self, wait: float, block: int | None) -> HeldLock:
         runner, core = self._engine.started()
         refuse_reentry(core, self._terms)
-        held = runner.call(self._hold, runner, core, wait, in_block, undo=_discard)
-        self._holds.add(threading.get_ident(), in_block, held._grant, held)
+        held = runner.call(self._hold, runner, core, wait, block is not None, undo=_discard)
+        self._holds.add(threading.get_ident(), block, held._grant, held)
         return held
 
     async def _hold(self, runner: Runner, core: Core, wait: float, in_block: bool) -> HeldLock:

@@ -1,6 +1,8 @@
 """The bookkeeping of a lock object, which both APIs share."""
 
+import inspect
 import math
+import sys
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
@@ -18,11 +20,12 @@ H = TypeVar("H")
 
 # The grants of the enclosing `with` blocks. Tasks that start within a block inherit them.
 _enclosing: ContextVar[tuple[Grant, ...]] = ContextVar("evermind", default=())
+_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
 class _Hold(NamedTuple):
     caller: object
-    in_block: bool
+    block: int | None
     grant: Grant
     handle: Any
 
@@ -36,26 +39,27 @@ class Holds(Generic[H]):
     def __init__(self) -> None:
         self._holds: list[_Hold] = []
 
-    def add(self, caller: object, in_block: bool, grant: Grant, handle: H) -> None:
-        """Record a grant."""
+    def add(self, caller: object, block: int | None, grant: Grant, handle: H) -> None:
+        """Record a grant. `block` is from `calling_block`, or `None` after `acquire`."""
         for hold in self._holds[:]:
-            if hold.grant.is_returned and not hold.in_block:
+            if hold.grant.is_returned and hold.block is None:
                 self._remove(hold)
-        self._holds.append(_Hold(caller, in_block, grant, handle))
-        if in_block:
+        self._holds.append(_Hold(caller, block, grant, handle))
+        if block is not None:
             _enclosing.set((*(each for each in _enclosing.get() if each.is_held), grant))
 
     def newest(self, caller: object) -> H:
         """Return the caller's newest grant."""
         for hold in self._holds[::-1]:
-            if hold.caller == caller and (hold.in_block or not hold.grant.is_returned):
+            if hold.caller == caller and (hold.block is not None or not hold.grant.is_returned):
                 handle: H = hold.handle
                 return handle
         raise RuntimeError("this thread or task does not hold the lock: acquire it first")
 
-    def leave_block(self, caller: object) -> H:
+    def leave_block(self, caller: object, block: int) -> H:
         """Remove the grant of a block that ends. Frameworks may end it in another thread."""
-        blocks = [hold for hold in self._holds[:] if hold.in_block]
+        blocks = [hold for hold in self._holds[:] if hold.block is not None]
+        blocks = [hold for hold in blocks if hold.block == block] or blocks
         own = [hold for hold in blocks if hold.caller == caller]
         if not own and len(blocks) != 1:
             raise RuntimeError("this block began in another thread or task: use a lock for each")
@@ -69,6 +73,15 @@ class Holds(Generic[H]):
             self._holds.remove(hold)
         except ValueError:
             pass
+
+
+def calling_block() -> int:
+    """Return an id of the generator that has called `__enter__` or `__exit__`, or 0.
+
+    The blocks of a thread or task end in reverse order, but generators end in any order.
+    """
+    frame = sys._getframe(1).f_back
+    return id(frame) if frame and frame.f_code.co_flags & _GENERATOR else 0
 
 
 def wait_of(terms: Terms, blocking: bool, timeout: Duration | None) -> float:

@@ -9,7 +9,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from evermind._core.core import Core
 from evermind._core.grant import Grant
-from evermind._core.holds import Holds, Take, refuse_reentry, wait_of
+from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
 from evermind._errors import LockLost, LockNotAcquired
 from evermind._options import Terms
 from evermind._records import Lease
@@ -94,7 +94,8 @@ class Lock:
 
     `async with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. If
     the lock is lost, the block is cancelled, as with `asyncio.timeout`, and raises `LockLost`,
-    unless it has raised an exception of its own. A cancelled acquire leaves the queue.
+    unless it has raised an exception of its own. A cancelled acquire leaves the queue. If an
+    async generator yields within the block, the cancellation hits its consumer instead.
 
     Tasks may share the object: each acquires a grant of its own. The lock is not re-entrant, so an
     acquire within its own block, or in a task that the block has started, raises `InvalidRequest`
@@ -135,10 +136,10 @@ class Lock:
         return self.held.release(after)
 
     async def __aenter__(self) -> HeldLock:
-        return await self._acquire(asyncio.current_task(), self._terms.wait, in_block=True)
+        return await self._acquire(asyncio.current_task(), self._terms.wait, calling_block())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        held = self._holds.leave_block(asyncio.current_task())
+        held = self._holds.leave_block(asyncio.current_task(), calling_block())
         was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
         try:
             await held.release()
@@ -163,7 +164,7 @@ class Lock:
 
     async def _try(self, caller: "asyncio.Task[Any] | None", wait: float) -> bool:
         try:
-            await self._acquire(caller, wait, in_block=False)
+            await self._acquire(caller, wait, block=None)
         except LockNotAcquired as error:
             if error.code == "evicted":
                 raise
@@ -171,11 +172,11 @@ class Lock:
         return True
 
     async def _acquire(
-        self, caller: "asyncio.Task[Any] | None", wait: float, in_block: bool
+        self, caller: "asyncio.Task[Any] | None", wait: float, block: int | None
     ) -> HeldLock:
         core = self._core()
         refuse_reentry(core, self._terms)
-        grant = await self._take(core, self._terms, wait, in_block)
-        held = HeldLock(grant, caller if in_block else None)
-        self._holds.add(caller, in_block, grant, held)
+        grant = await self._take(core, self._terms, wait, block is not None)
+        held = HeldLock(grant, None if block is None else caller)
+        self._holds.add(caller, block, grant, held)
         return held
