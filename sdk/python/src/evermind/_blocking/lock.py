@@ -73,7 +73,7 @@ class HeldLock(Lease):
         after_ms = millis("after", after, 0)
         self._grant.is_returned = True
         try:
-            self._runner.call(self._grant.release, after_ms, shield=True)
+            self._runner.complete(self._grant.release, after_ms)
         except ClientClosed:
             if self._grant.error or not self._grant.is_released:
                 raise self._grant.loss() from None

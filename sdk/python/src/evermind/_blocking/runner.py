@@ -45,6 +45,7 @@ class Runner:
     """Runs an event loop on a daemon thread, until `stop`."""
 
     _loop: asyncio.AbstractEventLoop
+    _ident: int
 
     def __init__(self) -> None:
         self.is_stopped = False
@@ -75,6 +76,9 @@ class Runner:
         An exception in the waiting thread, such as `KeyboardInterrupt`, cancels it, unless it has
         a `shield`. If it has already succeeded, `undo` gets its result.
         """
+        if threading.get_ident() == self._ident and not self.is_stopped:
+            # The garbage collector runs finalizers on any thread. Waiting would stop all renewals.
+            raise RuntimeError("a finalizer or log handler cannot wait on the client's own thread")
         job = _Job(function, args)
         try:
             self._inbox.append(job)
@@ -95,6 +99,14 @@ class Runner:
         if job.error:
             raise job.error
         return job.result
+
+    def complete(self, function: Callable[..., Coroutine[Any, Any, None]], *args: Any) -> None:
+        """Like `call`, but never cancel it. On the private thread, do not wait for it."""
+        if threading.get_ident() == self._ident and not self.is_stopped:
+            self._inbox.append(_Job(function, args))
+            self._post(self._start_jobs)
+        else:
+            self.call(function, *args, shield=True)
 
     def call_back(self, function: Callable[[], object]) -> None:
         """Run a callback of the application on a thread of its own. It may use the client."""
@@ -136,6 +148,7 @@ class Runner:
             join(_JOIN_MAX)
 
     def _run(self, ready: threading.Lock) -> None:
+        self._ident = threading.get_ident()
         try:
             # Not the application's kind of loop, which may not tolerate a fork.
             self._loop = asyncio.SelectorEventLoop()

@@ -64,7 +64,7 @@ class Session:
     def close(self) -> None:
         """Close the session, which releases all its locks. Takes at most 2 s, and never fails."""
         with contextlib.suppress(ClientClosed):
-            self._runner.call(self._kept.close, shield=True)
+            self._runner.complete(self._kept.close)
 
     def __enter__(self) -> Session:
         return self
