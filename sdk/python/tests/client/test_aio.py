@@ -1,4 +1,5 @@
 import asyncio
+import gc
 import sys
 
 import pytest
@@ -106,3 +107,47 @@ def test_each_run_cleans_up(client: aio.Client, evermind_client: evermind.Client
     for _ in range(2):
         asyncio.run(main())
         eventually(lambda: evermind_client.get("k") is None)
+
+
+if sys.version_info >= (3, 12):
+
+    def test_eager_tasks(client: aio.Client, evermind_client: evermind.Client) -> None:
+        async def main() -> None:
+            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+            async with client:
+                lock = client.lock("k", lease=600)
+                await lock.acquire()
+            assert lock.held.lost.is_set()
+
+        asyncio.run(main())
+        eventually(lambda: evermind_client.get("k") is None)
+
+
+def test_another_loop_can_close_but_not_release(client: aio.Client) -> None:
+    async def main() -> None:
+        session, lock = await client.session(600), client.lock("k", lease=600)
+        await lock.acquire()
+        for call in (lock.held.release, session.aclose):
+            with pytest.raises(RuntimeError, match="another event loop: create"):
+                await asyncio.to_thread(asyncio.run, call())
+        assert lock.held.remaining()
+        await asyncio.to_thread(asyncio.run, client.aclose())
+        await asyncio.wait_for(lock.held.lost.wait(), PATIENCE)
+
+    asyncio.run(main())
+
+
+def test_a_forgotten_client_stops_unless_it_holds_a_lock(
+    evermind_cluster: DevCluster, evermind_client: evermind.Client
+) -> None:
+    async def main() -> None:
+        lock = aio_twin(evermind_cluster, evermind_client).lock("k", lease=600)
+        await lock.acquire()
+        held, before = lock.held, asyncio.all_tasks()
+        del lock
+        await aio_twin(evermind_cluster, evermind_client).get("k")
+        gc.collect()
+        assert not (await asyncio.wait(asyncio.all_tasks() - before, timeout=PATIENCE))[1]
+        assert held.remaining()
+
+    asyncio.run(main())

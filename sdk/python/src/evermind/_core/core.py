@@ -38,9 +38,13 @@ class Kept(Protocol):
 
 
 class Core:
-    """A client's state in one process and on one event loop."""
+    """A client's state in one process and on one event loop.
 
-    def __init__(self, config: ClientConfig) -> None:
+    It closes when it keeps nothing alive and `client`, a weak reference, is dead.
+    """
+
+    def __init__(self, config: ClientConfig, client: Callable[[], object] = lambda: True) -> None:
+        self._client = client
         self.loop = asyncio.get_running_loop()
         self.transport = Transport(config, config.api_key)
         self.prefix = config.prefix
@@ -55,10 +59,11 @@ class Core:
         """True in the child of a fork."""
         self._tasks: set[asyncio.Task[Any]] = set()
         self._random = ""
+        self._close_requested = self.loop.create_future()
+        # An eager task starts at once, and needs the fields above.
         self._supervisor = self.loop.create_task(self._supervise(), name="evermind")
         # A program that abandons its loop gets no message about a task that it did not start.
         self._supervisor._log_destroy_pending = False  # type: ignore[attr-defined]
-        self._close_requested = self.loop.create_future()
         _cores.add(self)
 
     def new_uuid(self) -> str:
@@ -90,16 +95,25 @@ class Core:
                 log.info("trying again: %s", error)
             await self.transport.pause(0.5 + jitter())
 
-    async def close(self) -> None:
-        """End all calls, locks and sessions, within 4 s."""
+    def check_loop(self) -> None:
+        """Raise if the caller runs on another event loop, while this one is still open."""
+        if self.loop is not asyncio.get_running_loop() and not self.loop.is_closed():
+            raise RuntimeError("the client is in use on another event loop: create one for each")
+
+    def request_close(self) -> None:
+        """Begin to close."""
         if not self._close_requested.done():
             self._close_requested.set_result(None)
+
+    async def close(self) -> None:
+        """End all calls, locks and sessions, within 4 s."""
+        self.request_close()
         await asyncio.wait([self._supervisor])
 
     async def _supervise(self) -> None:
         try:
             offset = now() - self.loop.time()
-            while not self._close_requested.done():
+            while not self._close_requested.done() and (self.kept or self._client()):
                 await asyncio.wait([self._close_requested], timeout=_SLEEP_CHECK)
                 if abs(now() - self.loop.time() - offset) > 0.01:
                     offset = now() - self.loop.time()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
+import weakref
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -163,12 +165,19 @@ class Client:
 
         Every lock is reported as lost first. A block gets 2 s to end; after that, its lock and all
         sessions are left to expire. Takes at most 4 s, and never fails. The end of `asyncio.run`
-        does the same, but leaves the client usable on another loop.
+        does the same, but leaves the client usable on another loop. On another loop than the
+        client's, this call does not wait.
         """
         self._is_closed = True
         core = self._current
-        if core and not core.is_inherited and core.loop is asyncio.get_running_loop():
+        if not core or core.is_inherited:
+            return
+        if core.loop is asyncio.get_running_loop():
             await core.close()
+        else:
+            # That loop may be closed, or not running.
+            with contextlib.suppress(RuntimeError):
+                core.loop.call_soon_threadsafe(core.request_close)
 
     async def __aenter__(self) -> Client:
         return self
@@ -181,9 +190,8 @@ class Client:
             raise closed()
         core = self._current
         if not core or core.is_inherited or core.loop.is_closed() or core.transport.is_closed:
-            core = self._current = Core(self._config)
-        elif core.loop is not asyncio.get_running_loop():
-            raise RuntimeError("the client is in use on another event loop: create one for each")
+            core = self._current = Core(self._config, weakref.ref(self))
+        core.check_loop()
         return core
 
     async def _watch(self, watcher: Watcher) -> AsyncGenerator[Event, None]:

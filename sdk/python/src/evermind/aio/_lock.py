@@ -60,9 +60,11 @@ class HeldLock(Lease):
             LockLost: The lock was lost before its release.
         """
         after_ms = millis("after", after, 0)
-        self._grant.is_returned = True
         if self._grant.core.is_inherited:
+            self._grant.is_returned = True
             raise self._grant.loss()
+        self._grant.core.check_loop()
+        self._grant.is_returned = True
         if not self._has_cancelled:
             self._block = None
         await self._grant.release(after_ms)

@@ -46,6 +46,7 @@ class Session:
     async def aclose(self) -> None:
         """Close the session, which releases all its locks. Takes at most 2 s, and never fails."""
         if not self._kept.core.is_inherited:
+            self._kept.core.check_loop()
             await self._kept.close()
 
     async def __aenter__(self) -> Session:
