@@ -204,3 +204,12 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(evermind_cluster: DevCl
     assert survivor
     survivor.stop()
     survivor.join()
+
+
+def test_a_failing_callback_is_logged(
+    evermind_client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    # The private thread joins a callback's thread, and would wait for `threading.excepthook`.
+    with evermind_client.session(600) as session:
+        session.lock("k", on_lost=lambda _: 1 / 0).acquire()
+    eventually(lambda: "ZeroDivisionError" in caplog.text)

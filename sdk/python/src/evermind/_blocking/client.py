@@ -70,7 +70,7 @@ class Client:
         Args:
             key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
                 granted together or not at all.
-            on_lost: Called once, on a thread of its own, if a grant is lost.
+            on_lost: Called once, on a thread of its own, if a grant is lost. Errors are logged.
             **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
         """
         return Lock(self._engine, leased.take, Terms(self._prefix, key, options), on_lost)

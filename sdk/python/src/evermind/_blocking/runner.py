@@ -115,6 +115,9 @@ class Runner:
         def run() -> None:
             try:
                 function()
+            except Exception:
+                # The private thread is about to join this one, and must not wait for an excepthook.
+                log.exception("on_lost has failed")
             finally:
                 self._post(lambda: self._joins.pop(name)(_JOIN_MAX))
 
