@@ -213,3 +213,10 @@ def test_a_failing_callback_is_logged(
     with evermind_client.session(600) as session:
         session.lock("k", on_lost=lambda _: 1 / 0).acquire()
     eventually(lambda: "ZeroDivisionError" in caplog.text)
+
+
+def test_a_hidden_coroutine_function_is_refused(evermind_client: Client) -> None:
+    async def work() -> None: ...
+
+    with pytest.raises(TypeError, match="after the release"):
+        evermind_client.lock("k")(lambda: work())().close()

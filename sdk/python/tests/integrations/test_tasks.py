@@ -151,3 +151,24 @@ def test_wrong_arguments_fail_before_the_first_run(client: evermind.Client) -> N
         skip_if_locked(client, "job")(coroutine)
     with pytest.raises(TypeError, match="generator"):
         skip_if_locked(client, "job")(generator)
+
+
+def test_a_run_that_the_task_starts_is_skipped(client: evermind.Client) -> None:
+    @skip_if_locked(client, "k")
+    def task() -> list[object]:
+        return [task()]
+
+    assert task() == [None]
+
+
+def test_a_run_that_the_async_task_starts_is_skipped(evermind_cluster: DevCluster) -> None:
+    @skip_if_locked(aio.Client(evermind_cluster.endpoints, api_key=evermind_cluster.api_key), "k")
+    async def task() -> list[object]:
+        return [await asyncio.create_task(task())]
+
+    assert asyncio.run(task()) == [None]
+
+
+def test_a_hidden_coroutine_function_is_refused(client: evermind.Client) -> None:
+    with pytest.raises(TypeError, match="after the release"):
+        skip_if_locked(client, "k")(lambda: asyncio.sleep(0))()

@@ -159,7 +159,7 @@ class Lock:
         @functools.wraps(function)
         def locked(*args: P.args, **kwargs: P.kwargs) -> T:
             with self:
-                return function(*args, **kwargs)
+                return finished(function(*args, **kwargs))
 
         return locked
 
@@ -172,6 +172,14 @@ class Lock:
 
     async def _hold(self, runner: Runner, core: Core, wait: float, in_block: bool) -> HeldLock:
         return HeldLock(self, runner, await self._take(core, self._terms, wait, in_block))
+
+
+def finished(result: T) -> T:
+    """Return a decorated function's result. Another decorator may have hidden an `async def`."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("the returned coroutine would run after the release: use evermind.aio")
+    return result
 
 
 def _discard(held: HeldLock) -> None:

@@ -11,6 +11,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 import evermind
 from evermind import aio
+from evermind._blocking.lock import finished
 from evermind._time import DAY, Duration, now, seconds
 
 __all__ = ["skip_if_locked"]
@@ -79,12 +80,12 @@ def skip_if_locked(
                 with contextlib.ExitStack() as stack:
                     try:
                         held = stack.enter_context(client.lock(name, lease=lease, wait=0))
-                    except evermind.LockNotAcquired as refusal:
-                        _log.info("skipped a run: %s", refusal)
+                    except evermind.EvermindError as error:
+                        _skip_or_raise(error)
                         return None
                     until = now() + hold
                     try:
-                        return task(*args, **kwargs)
+                        return finished(task(*args, **kwargs))
                     finally:
                         # Leaving the block reports a loss, unless the task has raised.
                         with contextlib.suppress(evermind.LockLost):
@@ -101,8 +102,8 @@ def skip_if_locked(
                     try:
                         lock = client.lock(name, lease=lease, wait=0)
                         held = await stack.enter_async_context(lock)
-                    except evermind.LockNotAcquired as refusal:
-                        _log.info("skipped a run: %s", refusal)
+                    except evermind.EvermindError as error:
+                        _skip_or_raise(error)
                         return None
                     until = now() + hold
                     try:
@@ -118,6 +119,13 @@ def skip_if_locked(
         )
 
     return decorate
+
+
+def _skip_or_raise(error: evermind.EvermindError) -> None:
+    # A run that the task itself has started, even through a scheduler, is `reentrant`.
+    if not isinstance(error, evermind.LockNotAcquired) and error.code != "reentrant":
+        raise error
+    _log.info("skipped a run: %s", error)
 
 
 def _formatter(key: str, signature: inspect.Signature) -> Callable[..., str]:
