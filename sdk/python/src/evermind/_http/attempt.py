@@ -11,6 +11,15 @@ from evermind._http.request import Request
 from evermind._time import now
 
 
+def _hint(failure: Exception) -> str:
+    """Return the end of the message for a failure that a wrong endpoint usually causes."""
+    if isinstance(failure.__cause__, ConnectionRefusedError):
+        return "; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
+    if getattr(failure.__cause__, "reason", None) == "WRONG_VERSION_NUMBER":
+        return "; hint: if the cluster does not use TLS, use http://"
+    return ""
+
+
 class Attempt:
     """A request to one endpoint, and later its outcome: `result` or `error`."""
 
@@ -54,7 +63,8 @@ class Attempt:
         """Take the response to a single request, or the reason why there is none."""
         if isinstance(outcome, Exception):
             self.is_broken = True
-            error = Unavailable(f"no response from {self.endpoint.name}: {outcome}", "unreachable")
+            message = f"no response from {self.endpoint.name}: {outcome}{_hint(outcome)}"
+            error = Unavailable(message, "unreachable")
             error.__cause__ = outcome
             self._finish(error)
         else:

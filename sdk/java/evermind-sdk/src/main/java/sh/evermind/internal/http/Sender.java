@@ -116,7 +116,10 @@ final class Sender {
         return new Failure("untrusted_certificate", message, 0, 0, error);
       }
     }
-    String why = error instanceof ConnectException ? "failed to connect" : error.toString();
+    String why =
+        error instanceof ConnectException
+            ? "failed to connect; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
+            : error.toString();
     String message = "no node answered: " + request.endpoint() + ": " + why;
     return new Failure("unreachable", message, 0, 0, error);
   }
