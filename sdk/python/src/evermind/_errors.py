@@ -110,7 +110,8 @@ def class_of(code: str) -> type[EvermindError]:
 def is_unsure(error: EvermindError) -> bool:
     """Return `True` if the call may have taken effect, through its last or an earlier attempt."""
     status = error.status or 0
-    return not 400 <= status < 500 or status in (408, 421, 429)
+    # A proxy's refusal, such as a 404 while it reloads, says nothing about the lock.
+    return not 400 <= status < 500 or status in (408, 421, 429) or error.code.startswith("http_")
 
 
 def closed() -> ClientClosed:

@@ -1,13 +1,17 @@
+import contextlib
 import socket
 import threading
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
 import evermind
+from evermind._http.connection import Cancel, Response
+from evermind._http.endpoint import Endpoint
 from evermind.testing import DevCluster
 
-from .support import run_code
+from .support import eventually, run_code
 
 
 @pytest.fixture(scope="module")
@@ -76,3 +80,26 @@ def test_a_broken_response_is_an_error(response: bytes, message: str) -> None:
             evermind.create_api_key("evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}")
         thread.join()
     assert "evl_secret" not in str(caught.value)
+
+
+@pytest.mark.parametrize("path", ["/lock/acquire", "/lock/release"])
+def test_a_404_of_a_proxy_leaks_no_lock_of_a_session(
+    evermind_client: evermind.Client, monkeypatch: pytest.MonkeyPatch, path: str
+) -> None:
+    send, refusals = Endpoint.send, [path, "/lock/release"]
+
+    def proxy(self: Endpoint, method: str, target: str, *rest: Any) -> Cancel:
+        if refusals[:1] != [target]:
+            return send(self, method, target, *rest)
+        headers, body, done, fresh = rest
+        del refusals[0]
+        # An acquire takes effect, as if an earlier attempt had arrived. A release does not.
+        target = target.replace("release", "missing")
+        page = Response(404, {}, b"<html>")
+        return send(self, method, target, headers, body, lambda _: done(page), fresh)
+
+    monkeypatch.setattr(Endpoint, "send", proxy)
+    with evermind_client.session(600) as session:
+        with contextlib.suppress(evermind.EvermindError), session.lock("k"):
+            pass
+        eventually(lambda: not refusals and evermind_client.get("k") is None)
