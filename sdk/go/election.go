@@ -20,7 +20,8 @@ type Leader struct {
 //
 // Campaign outlasts outages of any length. It fails if ctx is done, the client is closed, the
 // candidate is evicted, or no retry can succeed. [WithLease] sets the time after which another
-// candidate takes over from a failed leader.
+// candidate takes over from a failed leader. An untrusted certificate counts as an outage, which only
+// [Config.Logger] shows.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
 	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever)})
 	err = c.persist(ctx, func() (err error) {

@@ -38,6 +38,12 @@ func TestTLS(t *testing.T) {
 	if err := errorOf(connect(t, withoutCA).Acquire(soon, "k")); !errors.As(err, &untrusted) {
 		t.Fatalf("got %v", err)
 	}
+
+	// Nor is a node without TLS.
+	plain := strings.Replace(server.Config.Endpoints[0], "http:", "https:", 1)
+	if err := errorOf(connect(t, at(plain)).Acquire(soon, "k")); !errors.As(err, &tls.RecordHeaderError{}) {
+		t.Fatalf("got %v", err)
+	}
 }
 
 func TestGoroutinesExcludeEachOtherWhileANodeIsKilled(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"syscall"
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
@@ -37,6 +38,7 @@ type Reply struct {
 	Forgotten bool
 
 	foreign bool // The response is not from a node, but for example from a proxy.
+	masks   bool // The response is foreign, and an earlier request may have taken effect.
 	broken  bool // The connection broke or was refused.
 	repeat  bool // A batch left the operation to a single request.
 }
@@ -44,6 +46,11 @@ type Reply struct {
 func unanswered() Reply { return Reply{Code: Unreachable, Message: "no node answered in time"} }
 
 func unreachable(endpoint string, cause error) Reply {
+	if errors.Is(cause, syscall.ECONNREFUSED) {
+		cause = fmt.Errorf("%w; hint: check that the cluster is running, and check EVERMIND_BASE_URL", cause)
+	} else if errors.As(cause, new(tls.RecordHeaderError)) {
+		cause = fmt.Errorf("%w; hint: if the cluster does not use TLS, use http://", cause)
+	}
 	return Reply{Code: Unreachable, Message: "no answer from " + endpoint, Cause: cause, broken: true}
 }
 
@@ -73,9 +80,13 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 // Unsure returns true if a call may have taken effect although it failed. A proxy may have replaced
 // the response, and 421, 429 and 503 do not rule out that an earlier request succeeded.
 func (r *Reply) Unsure() bool {
-	return r.Code != "" && (r.Status < 400 || r.Status >= 500 || r.Status == http.StatusRequestTimeout ||
+	return r.masks || r.Code != "" && (r.Status < 400 || r.Status >= 500 || r.Status == http.StatusRequestTimeout ||
 		r.Status == http.StatusMisdirectedRequest || r.Status == http.StatusTooManyRequests)
 }
+
+// Undecided returns true if a call failed without a decision of the cluster, so that it may succeed
+// later. A proxy that reloads its routes can answer 404, for example.
+func (r *Reply) Undecided() bool { return r.foreign || r.Unsure() }
 
 // NotApplied returns true if this request certainly had no effect. A proxy's 503 does not prove it.
 func (r *Reply) NotApplied() bool {
@@ -106,7 +117,9 @@ func (r *Reply) neverSent() bool {
 	return errors.As(r.Cause, &failure) && failure.Op == "dial" || r.untrusted()
 }
 
+// untrusted returns true if the peer has an invalid certificate, or does not speak TLS.
 func (r *Reply) untrusted() bool {
 	var failure *tls.CertificateVerificationError
-	return errors.As(r.Cause, &failure)
+	var plain tls.RecordHeaderError // Conn is set only for the first record of a handshake.
+	return errors.As(r.Cause, &failure) || errors.As(r.Cause, &plain) && plain.Conn != nil
 }
