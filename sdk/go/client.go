@@ -17,6 +17,7 @@ import (
 
 	"evermind.sh/evermind/internal/tasks"
 	"evermind.sh/evermind/internal/transport"
+	"evermind.sh/evermind/internal/waits"
 )
 
 // Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.
@@ -79,6 +80,7 @@ type Client struct {
 	prefix, owner string
 	log           *slog.Logger
 	tasks         tasks.Group // Acquires, renewals and background releases.
+	waits         waits.Slots
 	close         sync.Once
 
 	mu       sync.Mutex

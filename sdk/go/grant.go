@@ -35,6 +35,7 @@ type Grant struct {
 	ExpiresIn time.Duration
 
 	waited   time.Duration
+	started  clock.Moment // Before the first request of the operation.
 	deadline clock.Moment
 }
 
@@ -87,7 +88,26 @@ func (c *Client) Acquire(ctx context.Context, key string, options ...Option) (Gr
 }
 
 // acquire must run as one of the client's tasks.
-func (c *Client) acquire(ctx context.Context, t *terms) (Grant, error) {
+func (c *Client) acquire(ctx context.Context, t *terms) (g Grant, err error) {
+	if t.wait == 0 {
+		return c.sendAcquire(ctx, t, 0)
+	}
+	keys := strings.Join(t.keys, "\n")
+	decided := c.waits.Wait(ctx, c.transport.Draining(), keys, t.wait, func(wait time.Duration) bool {
+		g, err = c.sendAcquire(ctx, t, wait)
+		return !errors.Is(err, ErrNotAcquired)
+	})
+	switch {
+	case decided:
+		return g, err
+	case ctx.Err() != nil:
+		return Grant{}, cancelled(ctx)
+	}
+	return Grant{}, closed()
+}
+
+// sendAcquire is one operation, which waits at the server for the time wait.
+func (c *Client) sendAcquire(ctx context.Context, t *terms, wait time.Duration) (Grant, error) {
 	if ctx.Err() != nil {
 		return Grant{}, cancelled(ctx)
 	}
@@ -97,12 +117,12 @@ func (c *Client) acquire(ctx context.Context, t *terms) (Grant, error) {
 	// Only the server can tell if the caller's uuid held the lock before. It revokes a new grant if
 	// the connection closes, which a batch prevents.
 	call := transport.Call{
-		Path: transport.Acquire, Body: encode(t), Window: t.wait, WindowMax: 10 * time.Minute, Alone: t.ownUUID,
+		Path: transport.Acquire, Body: encode(t), Window: wait, WindowMax: 10 * time.Minute, Alone: t.ownUUID,
 	}
 	if t.Keys != nil {
 		call.WindowMax = time.Minute
 	}
-	operation := c.transport.Begin(call)
+	operation, started := c.transport.Begin(call), clock.Now()
 	call.Operation = operation
 	reply := c.transport.Do(ctx, call)
 	var body grantBody
@@ -122,7 +142,7 @@ func (c *Client) acquire(ctx context.Context, t *terms) (Grant, error) {
 	if err != nil {
 		return Grant{}, c.describeRefusal(err, key, reply.Body)
 	}
-	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken}
+	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken, started: started}
 	g.ExpiresIn, g.waited = fromMs(*body.ExpiresIn), fromMs(*body.Waited)
 	g.deadline = reply.Sent.Deadline(g.waited + g.ExpiresIn)
 	if body.FenceFrom != nil {
@@ -239,7 +259,7 @@ func (c *Client) abandon(request holderBody, session *Session, acquire *transpor
 		}
 		call := transport.Call{Timeout: releaseMax, Hedge: releaseHedge, Operation: acquire}
 		reply, _ := c.release(context.Background(), call, request)
-		if session == nil || !reply.Unsure() || c.pause(session.ctx, releaseAgain) != nil {
+		if session == nil || !reply.Undecided() || c.pause(session.ctx, releaseAgain) != nil {
 			return
 		}
 	}

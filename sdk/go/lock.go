@@ -3,6 +3,7 @@ package evermind
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,8 +56,9 @@ func (c *Client) TryLock(ctx context.Context, key string, options ...Option) (*L
 // Do acquires a lock like [Client.Lock], calls fn, and unlocks, even if fn panics. The context of fn
 // is cancelled when ctx is done or the lock may be lost; fn must then stop using the resource.
 //
-// Do returns the error of the acquire or of fn. Otherwise it returns [ErrLockLost] if the lock was
-// lost. An unconfirmed release is no error, because the work is done and the lease expires.
+// Do returns the error of the acquire or of fn. If the lock was lost, and fn returns nil or an error
+// that matches [context.Canceled], the result matches [ErrLockLost]. An unconfirmed release is no
+// error, because the work is done and the lease expires.
 func (c *Client) Do(ctx context.Context, key string, fn func(context.Context, *Lock) error, options ...Option) error {
 	return c.do(ctx, nil, key, fn, options)
 }
@@ -71,9 +73,12 @@ func (c *Client) do(ctx context.Context, s *Session, key string, fn func(context
 	}
 	defer func() {
 		unlockErr := l.Unlock(l.ctx)
-		// A function that stops because of the loss often returns only context.Canceled.
-		if errors.Is(unlockErr, ErrLockLost) && (err == nil || err == context.Canceled) {
+		switch {
+		case !errors.Is(unlockErr, ErrLockLost) || errors.Is(err, ErrLockLost):
+		case err == nil || err == context.Canceled:
 			err = unlockErr
+		case errors.Is(err, context.Canceled): // Libraries wrap the context's error, and omit its cause.
+			err = fmt.Errorf("%w: %w", err, unlockErr)
 		}
 	}()
 	return fn(l.ctx, l)
@@ -243,7 +248,8 @@ func (l *Lock) left() time.Duration {
 
 // Unlock cancels the lock's context and releases the lock, within 2 s. Later calls return the same
 // result. It fails with [ErrLockLost] if the lock was lost. After another error the lease expires,
-// and the release of a session's lock is repeated while the session lasts.
+// and the release of a session's lock is repeated while the session lasts. Call Unlock after a loss
+// too: the cluster may still hold the lock, and a session would keep it.
 //
 // If ctx is done, Unlock returns its error and the release continues in the background. The lock's
 // own context does not have that effect.
@@ -277,7 +283,7 @@ func (l *Lock) release(ctx context.Context, request holderBody) error {
 		return l.lose(context.Cause(s.ctx))
 	}
 	reply, err := c.release(ctx, transport.Call{Timeout: releaseMax, Hedge: releaseHedge}, request)
-	if reply.Code == transport.Cancelled || s != nil && reply.Unsure() {
+	if reply.Code == transport.Cancelled || s != nil && reply.Undecided() {
 		c.tasks.Go(func() { c.abandon(request, s, nil) })
 	}
 	// Only a confirmed release proves that a doubted lock was held until then.

@@ -52,7 +52,11 @@ func WithLease(lease time.Duration) Option {
 
 // WithWait sets the longest wait for a lock that is held: 0, any positive duration, or [Forever].
 // The default is 5 s. After the wait the call fails with [ErrNotAcquired]. The context can end the
-// wait earlier. A waiting call keeps up to three connections open.
+// wait earlier.
+//
+// A call that waits at the server keeps up to three connections open. A client has at most 1,000 of
+// them, and 500 for one key. Further calls try once, and then queue in the client, where one call
+// for each key polls about once a second.
 func WithWait(wait time.Duration) Option {
 	return func(t *terms) error {
 		if t.wait = wait; wait < 0 {
@@ -84,15 +88,15 @@ func WithPermits(permits, limit int) Option {
 	}
 }
 
-// WithFIFO guarantees that waiters get the lock in the order of their arrival.
+// WithFIFO guarantees that waiters get the lock in the order of their arrival at the server.
 func WithFIFO() Option {
 	return func(t *terms) error { t.FIFO = true; return nil }
 }
 
-// WithMaxHold ends the lock at most this long after the grant, despite renewals.
+// WithMaxHold ends the lock at most this long after the grant, despite renewals: from the lease to 24 h.
 func WithMaxHold(limit time.Duration) Option {
 	return func(t *terms) (err error) {
-		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, Forever)
+		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, day)
 		return err
 	}
 }

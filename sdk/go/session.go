@@ -152,7 +152,6 @@ func (s *Session) acquire(ctx, parent context.Context, l *Lock) (err error) {
 		return context.Cause(s.ctx)
 	}
 	t.session, t.Session = s, s.id
-	start := clock.Now()
 	c.mu.Lock()
 	unlisted := s.unlisted
 	c.mu.Unlock()
@@ -166,7 +165,7 @@ func (s *Session) acquire(ctx, parent context.Context, l *Lock) (err error) {
 		return err
 	}
 	if l.keeper != nil {
-		l.keeper.Start(maxHoldEnd(l.grant, start, fromMs(t.MaxHold)))
+		l.keeper.Start(maxHoldEnd(l.grant, fromMs(t.MaxHold)))
 	}
 	c.mu.Lock()
 	if !l.ended.Load() {
@@ -180,13 +179,13 @@ func (s *Session) acquire(ctx, parent context.Context, l *Lock) (err error) {
 	return nil
 }
 
-// maxHoldEnd returns the earliest moment at which maxHold can end a grant that followed start.
-func maxHoldEnd(g Grant, start clock.Moment, maxHold time.Duration) clock.Moment {
+// maxHoldEnd returns the earliest moment at which maxHold can end a grant.
+func maxHoldEnd(g Grant, maxHold time.Duration) clock.Moment {
 	if g.waited > 0 {
 		return g.deadline.Deadline(maxHold - g.ExpiresIn)
 	}
 	// An earlier request may have got the grant. ExpiresIn never reaches beyond maxHold.
-	if counted := start.Deadline(maxHold); counted.Mono > g.deadline.Mono {
+	if counted := g.started.Deadline(maxHold); counted.Mono > g.deadline.Mono {
 		return counted
 	}
 	return g.deadline

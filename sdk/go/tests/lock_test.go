@@ -71,6 +71,19 @@ func TestDoReportsTheLossThatCancelledItsFunction(t *testing.T) {
 	expect(t, err, evermind.ErrLockLost)
 }
 
+func TestDoReportsALossBehindAWrappedCancellation(t *testing.T) {
+	client := connect(t)
+	session := must(client.NewSession(ctx, time.Hour))
+	var failure error
+	err := session.Do(ctx, "k", func(inner context.Context, _ *evermind.Lock) error {
+		expect(t, session.Close(ctx), nil)
+		failure = fmt.Errorf("query: %w", inner.Err())
+		return failure
+	})
+	expect(t, err, failure)
+	expect(t, err, evermind.ErrLockLost)
+}
+
 func TestDeadlineOfTheContextEndsAWait(t *testing.T) {
 	client := connect(t)
 	must(client.Acquire(ctx, "k", long))
@@ -140,6 +153,7 @@ func TestWrongArgumentsFailWithoutARequest(t *testing.T) {
 		"empty key":    errorOf(client.Lock(ctx, "")),
 		"not UTF-8":    lock(evermind.WithKeys("\xff")),
 		"lease in ns":  lock(evermind.WithLease(30)),
+		"maximum hold": lock(evermind.WithMaxHold(evermind.Forever)),
 		"wait":         lock(evermind.WithWait(-1)),
 		"permits":      lock(evermind.WithPermits(3, 2)),
 		"metadata":     lock(evermind.WithMetadata(t.Name)),
