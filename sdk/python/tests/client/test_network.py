@@ -1,3 +1,4 @@
+import asyncio
 import contextlib
 import socket
 import threading
@@ -7,8 +8,11 @@ from typing import Any
 import pytest
 
 import evermind
+import evermind.aio
+from evermind._http.attempt import Attempt
 from evermind._http.connection import Cancel, Response
 from evermind._http.endpoint import Endpoint
+from evermind._http.request import Request
 from evermind.testing import DevCluster
 
 from .support import eventually, run_code
@@ -103,3 +107,26 @@ def test_a_404_of_a_proxy_leaks_no_lock_of_a_session(
         with contextlib.suppress(evermind.EvermindError), session.lock("k"):
             pass
         eventually(lambda: not refusals and evermind_client.get("k") is None)
+
+
+def test_thousands_of_hedged_renewals_share_connections(monkeypatch: pytest.MonkeyPatch) -> None:
+    paths: list[str] = []
+
+    def send(self: Endpoint, method: str, path: str, *rest: Any) -> Cancel:
+        paths.append(path)
+        return lambda: None
+
+    monkeypatch.setattr(Endpoint, "send", send)
+
+    async def main() -> None:
+        async with evermind.aio.Client("http://a", api_key="k") as client:
+            transport = client._core().transport
+            endpoint = transport._cluster.endpoint(0)
+            for _ in range(64 + 4 * 256):
+                attempt = Attempt(Request("/lock/extend"), "{}", 0, endpoint, lambda: None)
+                attempt.is_single = True
+                transport._batcher.send(attempt)
+            await asyncio.sleep(0)
+            assert paths == ["/lock/extend"] * 64 + ["/v1/batch"] * 4
+
+    asyncio.run(main())

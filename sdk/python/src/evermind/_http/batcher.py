@@ -18,6 +18,9 @@ _FRAMING = 100
 _STALLED_AFTER = 2.0
 # The seconds for which an endpoint gets only single requests after a batch has failed.
 _SINGLES_FOR = 10.0
+# The most renewals and releases in progress that avoid batches. Each needs a connection, so after a
+# node has failed, thousands of them would use up the descriptors and the time of their leases.
+_SINGLES_MAX = 64
 _OPERATIONS = {
     "/lock/acquire": "acquire",
     "/lock/extend": "extend",
@@ -37,16 +40,25 @@ class Batcher:
         self._cluster = cluster
         self._loop = asyncio.get_running_loop()
         self._lanes: dict[tuple[Endpoint, str], list[Attempt]] = {}
+        self._singles: list[Attempt] = []
 
     def send(self, attempt: Attempt) -> None:
         """Send an attempt now, or in the next iteration of the event loop."""
         kind = _OPERATIONS.get(attempt.request.path)
-        if not kind or attempt.is_single or attempt.sent < attempt.endpoint.singles_until:
+        avoids_batch = attempt.is_single or attempt.sent < attempt.endpoint.singles_until
+        if not kind or (avoids_batch and (kind == "acquire" or self._admit_single(attempt))):
             _send_single(self._cluster, attempt)
             return
         if not self._lanes:
             self._loop.call_soon(self._flush)
         self._lanes.setdefault((attempt.endpoint, kind), []).append(attempt)
+
+    def _admit_single(self, attempt: Attempt) -> bool:
+        self._singles = [each for each in self._singles if each.is_open]
+        if len(self._singles) == _SINGLES_MAX:
+            return False
+        self._singles.append(attempt)
+        return True
 
     def _flush(self) -> None:
         lanes, self._lanes = self._lanes, {}
