@@ -2,6 +2,13 @@ package tests
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,4 +63,29 @@ func TestCallWithoutASlotGetsItsLock(t *testing.T) {
 	for _, result := range results {
 		expect(t, <-result, evermind.ErrClosed)
 	}
+}
+
+func TestManyHedgedRenewalsShareRequests(t *testing.T) {
+	const locks = 400
+	var keys sync.Map
+	var shared atomic.Bool
+	hang := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		var batch []struct{ Body struct{ Key string } }
+		_ = json.Unmarshal(body, &batch) // A single request is no array.
+		for _, operation := range batch {
+			if _, again := keys.LoadOrStore(operation.Body.Key, true); again {
+				shared.Store(true)
+			}
+		}
+		<-r.Context().Done()
+	})
+	node := httptest.NewServer(hang)
+	defer node.Close()
+	client := connect(t, at(node.URL, node.URL))
+	defer client.Close()
+	for i := range locks {
+		go client.Extend(ctx, fmt.Sprint(i), "u", time.Second)
+	}
+	eventually(t, "an extend is repeated in a batch", shared.Load)
 }

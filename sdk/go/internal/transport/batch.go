@@ -22,6 +22,9 @@ const (
 	stalledAfter = 2 * time.Second
 	// The time for which an endpoint gets only single requests after a batch has failed.
 	singlesFor = 10 * time.Second
+	// Beyond this many single requests to one endpoint, hedges and retries share batches again.
+	// Otherwise each of thousands of renewals would open connections while a node hangs.
+	singlesMax = 128
 	// The number of times that a sender yields to other goroutines: at most, and in a row without a
 	// new request. One yield is not enough, because the scheduler sometimes resumes the sender first.
 	yieldsMax, quietYields = 16, 2
@@ -40,15 +43,29 @@ type batcher struct {
 	mu          sync.Mutex
 	lanes       map[lane][]*attempt
 	pausedUntil map[string]time.Duration
+	singles     map[string]int // The single requests in progress that a batch could replace.
 }
 
-// send starts an attempt. After Close it has no effect.
-func (t *Transport) send(a *attempt, alone bool) {
+// send starts an attempt. It prefers a single request if alone is set, and insists on one unless the
+// attempt is batchable. After Close it has no effect.
+func (t *Transport) send(a *attempt, alone, batchable bool) {
 	b, key := &t.batcher, lane{a.base, a.path}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if alone || batchOps[a.path] == "" || a.sent.Mono < b.pausedUntil[a.base] {
+	alone = alone || a.sent.Mono < b.pausedUntil[a.base]
+	// An acquire may be waiting, and a batch cannot take its place.
+	if !batchable || alone && a.path == Acquire {
 		t.requests.Go(func() { t.sendSingle(a) })
+		return
+	}
+	if alone && b.singles[a.base] < singlesMax {
+		b.singles[a.base]++
+		t.requests.Go(func() {
+			t.sendSingle(a)
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.singles[a.base]--
+		})
 		return
 	}
 	b.lanes[key] = append(b.lanes[key], a)

@@ -42,6 +42,7 @@ type failover struct {
 	part                part
 	body                []byte
 	hedges              int
+	single              bool // Further attempts prefer single requests.
 
 	// The two attempts that can decide the call, and a replaced attempt during its handover.
 	newer, older, retired *attempt
@@ -97,7 +98,7 @@ func (f *failover) run() Reply {
 			if first != nil {
 				reply = first.reply
 				// A single request may be waiting, and a batch cannot take its place.
-				f.Alone = f.Alone || !first.batched
+				f.single = f.single || !first.batched
 			}
 			f.newer.stop()
 			delay, retry := f.failed(&reply)
@@ -132,7 +133,7 @@ func (f *failover) send() {
 	}
 	f.newer = a
 	f.tries++
-	f.t.send(a, f.Alone)
+	f.t.send(a, f.single, !f.Alone && batchOps[f.Path] != "")
 }
 
 // patience returns the time after which the newest attempt gets a successor.
@@ -246,7 +247,7 @@ func (f *failover) hedge() {
 	f.position = max(f.position+1, f.t.endpoints.current())
 	f.hedges++
 	// The unanswered request may be a stalled batch.
-	f.uncertain, f.Alone = true, true
+	f.uncertain, f.single = true, true
 }
 
 func (f *failover) endHandover() {

@@ -89,7 +89,9 @@ func New(urls []string, apiKey string, config *tls.Config, log *slog.Logger) (*T
 	if apiKey != "" {
 		t.authorization = "Bearer " + apiKey
 	}
-	t.batcher = batcher{lanes: map[lane][]*attempt{}, pausedUntil: map[string]time.Duration{}}
+	t.batcher = batcher{
+		lanes: map[lane][]*attempt{}, pausedUntil: map[string]time.Duration{}, singles: map[string]int{},
+	}
 	t.open, t.close = context.WithCancel(context.Background())
 	return t, nil
 }
