@@ -1,6 +1,7 @@
 package sh.evermind;
 
 import java.time.Duration;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
@@ -17,11 +18,13 @@ import sh.evermind.internal.lease.Core;
  *
  * <p>The object has no state. All objects of one client with the same keys share the hold count of
  * a thread, and nothing is stored for a lock that is not held. The first acquisition decides the
- * options, and a re-entry sends no request.
+ * options, and a re-entry sends no request. If a thread exits without unlocking, the client
+ * releases its lock after about 1 s.
  *
  * <p>Acquiring can throw an {@link EvermindException}. A re-entry throws {@link LockLostException}
  * if the lock was lost, and {@link IllegalStateException} if it would upgrade a shared lock or a
- * permit. Use {@link #heldLock} for the fencing token and the signal of a loss.
+ * permit, or if it has some but not exactly the keys of a lock of this thread. Use {@link
+ * #heldLock} for the fencing token and the signal of a loss.
  */
 public final class EvermindLock implements Lock {
   private static final ThreadLocal<Map<Name, Entry>> HELD = new ThreadLocal<>();
@@ -124,6 +127,7 @@ public final class EvermindLock implements Lock {
   private boolean reenter() {
     Entry entry = entry();
     if (entry == null) {
+      refuseOverlap();
       return false;
     }
     LockRequest first = entry.request();
@@ -137,11 +141,22 @@ public final class EvermindLock implements Lock {
     return true;
   }
 
+  /** The thread would wait for itself, because a lock with several keys is exclusive. */
+  private void refuseOverlap() {
+    for (Name held : HELD.get() == null ? Set.<Name>of() : HELD.get().keySet()) {
+      if (held.core() == name.core() && !Collections.disjoint(held.keys(), name.keys())) {
+        throw new IllegalStateException(
+            "this thread already holds the lock " + held.keys() + "; hint: unlock it first");
+      }
+    }
+  }
+
   private void enter(HeldLock lock) {
     if (HELD.get() == null) {
       HELD.set(new HashMap<>());
     }
     HELD.get().put(name, new Entry(lock, request, 1));
+    lock.endWithAcquirer();
   }
 
   private boolean enterIfPresent(Optional<HeldLock> lock) {

@@ -99,6 +99,11 @@ public final class HeldLock extends Grant implements AutoCloseable {
     release();
   }
 
+  /** Releases the lock if the thread that acquired it exits. */
+  void endWithAcquirer() {
+    core.loop.execute(hold::endWithAcquirer);
+  }
+
   private void throwIfLost() {
     Failure loss = hold.loss.failure();
     if (loss != null) {

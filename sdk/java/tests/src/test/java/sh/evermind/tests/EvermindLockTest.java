@@ -87,6 +87,22 @@ class EvermindLockTest {
   }
 
   @Test
+  void overlappingKeysAreRefused(Evermind evermind) {
+    EvermindLock one = evermind.reentrantLock("overlap");
+    one.lock();
+    EvermindLock both = evermind.reentrantLock(LockRequest.of("overlap", "overlap-2"));
+    assertThrows(IllegalStateException.class, both::tryLock);
+    one.unlock();
+  }
+
+  @Test
+  void lockOfAnExitedThreadIsReleased(Evermind evermind) throws Exception {
+    LockRequest request = LockRequest.of("orphan").withLease(Duration.ofHours(1));
+    assertTrue(inOtherThread(() -> evermind.reentrantLock(request).tryLock()));
+    until(() -> evermind.get("orphan").isEmpty());
+  }
+
+  @Test
   void threadsExcludeEachOther(Evermind evermind) throws Exception {
     EvermindLock lock =
         evermind.reentrantLock(LockRequest.of("count").withLease(Duration.ofHours(1)));

@@ -4,10 +4,13 @@ import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import sh.evermind.internal.http.Failure;
+import sh.evermind.internal.http.Loop;
 import sh.evermind.internal.http.Reply;
 
 /** A held lock that the client keeps alive, by its lease or by its session. */
 public abstract class Hold {
+  private static final double THREAD_CHECK_MS = 1_000;
+
   public final Loss loss;
   final Acquisition acquisition;
   final long fencingToken;
@@ -17,6 +20,7 @@ public abstract class Hold {
   volatile boolean isReleased;
 
   private final CompletableFuture<Reply> release = new CompletableFuture<>();
+  private Loop.Timer threadCheck;
 
   Hold(Acquisition acquisition, Reply grant) {
     this.acquisition = acquisition;
@@ -56,6 +60,19 @@ public abstract class Hold {
     }
   }
 
+  /** Gives the lock up if its acquirer exits, because no other thread can unlock it. */
+  public final void endWithAcquirer() {
+    if (isReleased || loss.failure() != null) {
+      return;
+    }
+    if (acquirer.isAlive()) {
+      threadCheck = acquisition.core.loop.after(THREAD_CHECK_MS, this::endWithAcquirer);
+      return;
+    }
+    lose(Failure.of("lock_lost", "its thread exited without unlocking it"));
+    release(0, reply -> {});
+  }
+
   /** Starts keeping the lock alive. Returns the reason if it is already lost, or else null. */
   final Failure begin() {
     acquisition.core.holds.add(this);
@@ -85,6 +102,9 @@ public abstract class Hold {
 
   private void end() {
     stop();
+    if (threadCheck != null) {
+      threadCheck.cancel();
+    }
     acquisition.core.holds.remove(this);
   }
 
