@@ -96,7 +96,10 @@ public final class LockRequest {
     return with("limit", limit).with("permits", permits);
   }
 
-  /** Guarantees that waiting requests are granted in the order of their arrival. */
+  /**
+   * Guarantees that waiting requests are granted in the order of their arrival at the cluster. A
+   * client lets 256 requests wait there, and 64 for one lock. It holds further ones back.
+   */
   public LockRequest fifo() {
     return with("fifo", true);
   }

@@ -3,6 +3,7 @@ package sh.evermind.tests;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 import static sh.evermind.tests.Threads.until;
 
 import com.grack.nanojson.JsonObject;
@@ -11,16 +12,20 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import sh.evermind.Evermind;
+import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Transport;
@@ -88,6 +93,59 @@ class TransportTest {
             });
     Call call = acquire().waitFor(Double.POSITIVE_INFINITY, 0.001);
     run(url, call, () -> until(() -> new HashSet<>(numbers).size() >= 2));
+  }
+
+  @Test
+  void refusalByAProxyDoesNotLeaveTheLockOfASession() throws Exception {
+    CountDownLatch releases = new CountDownLatch(2);
+    String url =
+        serve(
+            exchange -> {
+              String path = exchange.getRequestURI().getPath();
+              if (path.equals(Call.RELEASE)) {
+                releases.countDown();
+              }
+              boolean isOpening = path.equals(Call.OPEN_SESSION);
+              reply(isOpening ? 200 : 404, "{\"id\":\"s\",\"expiresIn\":3600000}").handle(exchange);
+            });
+    try (Evermind evermind = Evermind.builder().endpoints(url).apiKey("key").build()) {
+      Session session = evermind.openSession(Duration.ofHours(1));
+      assertThrows(EvermindException.class, () -> session.lock("k"));
+      releases.await();
+    }
+  }
+
+  @Test
+  void hedgedRenewalsOfManyLocksShareRequests() throws Exception {
+    AtomicInteger singles = new AtomicInteger();
+    AtomicInteger batched = new AtomicInteger();
+    String url =
+        serve(
+            exchange -> {
+              // No response, as from a node that hangs.
+              byte[] body = exchange.getRequestBody().readAllBytes();
+              if (exchange.getRequestURI().getPath().equals(Call.EXTEND)) {
+                singles.incrementAndGet();
+              } else {
+                batched.addAndGet(
+                    new String(body, StandardCharsets.UTF_8).split("extend").length - 1);
+              }
+            });
+    Transport transport = new Transport(List.of(url), "key", null);
+    try {
+      transport.loop.execute(
+          () -> {
+            for (int i = 0; i < 200; i++) {
+              Call call = Call.post(Call.EXTEND, new JsonObject());
+              transport.start(call.hedgeAfter(250), reply -> {});
+            }
+          });
+      until(() -> batched.get() > 200 || singles.get() >= 400);
+      assertTrue(batched.get() > 200, "no hedged request was in a batch");
+    } finally {
+      transport.loop.execute(() -> transport.refuse(true));
+      transport.stop();
+    }
   }
 
   private static Call acquire() {

@@ -74,7 +74,7 @@ public record Failure(
   }
 
   /** Returns true if the response is from another server, such as a proxy. */
-  boolean isForeign() {
+  public boolean isForeign() {
     return code.startsWith("http_") || is("not_understood");
   }
 

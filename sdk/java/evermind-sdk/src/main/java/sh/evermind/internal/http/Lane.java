@@ -47,12 +47,19 @@ final class Lane {
   /** The time for which an endpoint gets only single requests after a batch has failed. */
   private static final double SINGLES_FOR_MS = 10_000;
 
+  /**
+   * Beyond this many single requests, renewals and releases share requests again. Otherwise a node
+   * that hangs would cost a thread and a connection for each held lock.
+   */
+  private static final int SINGLES_MAX = 128;
+
   private final Loop loop;
   private final Sender sender;
 
   /** The time until which each endpoint gets only single requests. All lanes share it. */
   private final Map<String, Double> pausedUntil;
 
+  private final List<Attempt> singles = new ArrayList<>();
   private List<Attempt> queue = new ArrayList<>();
   private int inFlight;
   private boolean isFlushQueued;
@@ -64,12 +71,22 @@ final class Lane {
   }
 
   void add(Attempt attempt) {
-    if (Moment.millis() < pausedUntil.getOrDefault(attempt.request.endpoint(), 0.0)) {
+    boolean isPaused = Moment.millis() < pausedUntil.getOrDefault(attempt.request.endpoint(), 0.0);
+    if ((attempt.isAlone || isPaused) && admitSingle(attempt)) {
       sendSingle(attempt);
     } else {
       queue.add(attempt);
       queueFlush();
     }
+  }
+
+  private boolean admitSingle(Attempt attempt) {
+    // An acquire cannot wait in a batch, and the client limits the number that wait.
+    if (attempt.request.path().equals(Call.ACQUIRE)) {
+      return true;
+    }
+    singles.removeIf(single -> !single.isOpen());
+    return singles.size() < SINGLES_MAX && singles.add(attempt);
   }
 
   private void queueFlush() {

@@ -77,7 +77,7 @@ public final class Transport {
 
   void send(Attempt attempt) {
     Request request = attempt.request;
-    if (attempt.isAlone || !Lane.OPERATIONS.containsKey(request.path())) {
+    if (!Lane.OPERATIONS.containsKey(request.path())) {
       attempt.cancel = sender.send(request, attempt::complete);
     } else {
       lanes

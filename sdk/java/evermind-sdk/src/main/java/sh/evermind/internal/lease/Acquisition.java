@@ -27,10 +27,14 @@ public final class Acquisition {
   /** The lock's session, or null. */
   final KeptSession session;
 
-  final Moment started = Moment.now();
+  /** The moment before the latest call. Earlier calls were refused. */
+  Moment started;
+
   final Thread acquirer = Thread.currentThread();
   private final boolean ownsUuid;
-  private final Call call;
+  private final JsonObject body;
+  private final double waitMs;
+  private Call call;
   private Hold hold;
 
   /**
@@ -50,9 +54,10 @@ public final class Acquisition {
     this.core = core;
     this.session = session;
     this.keys = keys;
+    this.waitMs = waitMs;
     ownsUuid = uuid == null || isRenewed;
     this.uuid = ownsUuid ? (uuid == null ? "" : uuid + ".") + UUID.randomUUID() : uuid;
-    JsonObject body = new JsonObject(fields);
+    body = new JsonObject(fields);
     body.put("uuid", this.uuid);
     boolean isMultiKey = keys.size() > 1;
     body.put(isMultiKey ? "keys" : "key", isMultiKey ? keys : keys.get(0));
@@ -61,17 +66,23 @@ public final class Acquisition {
     } else if (core.owner != null) {
       body.putIfAbsent("owner", core.owner);
     }
+  }
+
+  /** Starts the acquire, and returns the task that cancels it. */
+  public Runnable start(Consumer<Reply> done) {
+    return waitMs > 0 ? Waiter.start(this, waitMs, done) : send(0, done);
+  }
+
+  /** Sends a call that waits in the cluster for this time, and returns the task that cancels it. */
+  Runnable send(double windowMs, Consumer<Reply> done) {
+    started = Moment.now();
     call = Call.post(Call.ACQUIRE, body);
-    call.waitFor(waitMs, isMultiKey ? MULTI_KEY_WINDOW_MAX_MS : WINDOW_MAX_MS);
+    call.waitFor(windowMs, keys.size() > 1 ? MULTI_KEY_WINDOW_MAX_MS : WINDOW_MAX_MS);
     if (!ownsUuid) {
       // That uuid may have held the lock before, so the client must not release it after a
       // cancellation. The server can tell, and does so if the connection closes.
       call.alone();
     }
-  }
-
-  /** Sends the acquire, and returns the task that cancels it. */
-  public Runnable start(Consumer<Reply> done) {
     return core.transport.start(call, reply -> done.accept(conclude(reply)));
   }
 
@@ -104,7 +115,7 @@ public final class Acquisition {
     core.transport.start(
         hold == null ? release.settling(call) : release,
         reply -> {
-          if (session != null && reply.failure() != null && reply.failure().isUnsure()) {
+          if (session != null && reply.failure() != null && mayLeaveGrant(reply.failure())) {
             core.loop.after(RELEASE_AGAIN_MS, () -> releaseAgain(afterMs));
           }
           done.accept(reply);
@@ -118,6 +129,11 @@ public final class Acquisition {
       body.put("after", afterMs);
     }
     return body;
+  }
+
+  /** A refusal by a proxy says nothing about the lock, or about earlier attempts. */
+  private static boolean mayLeaveGrant(Failure failure) {
+    return failure.isUnsure() || failure.isForeign();
   }
 
   private void releaseAgain(long afterMs) {
@@ -135,7 +151,7 @@ public final class Acquisition {
     if (failure == null) {
       return reply;
     }
-    if (ownsUuid && failure.isUnsure() && call.hasStarted()) {
+    if (ownsUuid && mayLeaveGrant(failure) && call.hasStarted()) {
       Runnable abandon = () -> release(0, ignored -> {});
       // A batch stays open for its other calls, so the server does not notice the cancellation.
       call.onLateSuccess(abandon);

@@ -3,8 +3,7 @@ package sh.evermind.internal.lease;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Semaphore;
 import java.util.function.Consumer;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
@@ -29,6 +28,7 @@ public final class Core {
   final Transport transport;
   final Set<Hold> holds = new HashSet<>();
   final Set<KeptSession> sessions = new HashSet<>();
+  final Waiter.Queues waiters = new Waiter.Queues();
   private boolean isClosed;
 
   /** Work that starts on the loop, and reports its outcome exactly once. */
@@ -57,7 +57,8 @@ public final class Core {
     }
     Pending pending = submit(task);
     try {
-      return pending.get();
+      pending.finished.acquire();
+      return pending.reply;
     } catch (InterruptedException e) {
       // The loop decides whether the reply or the cancellation came first, so no grant is dropped.
       loop.execute(() -> pending.cancellation.run());
@@ -67,8 +68,6 @@ public final class Core {
       }
       Thread.currentThread().interrupt();
       return reply;
-    } catch (ExecutionException e) {
-      throw new IllegalStateException("failed to start the call", e.getCause());
     }
   }
 
@@ -86,9 +85,9 @@ public final class Core {
       }
       isClosed = true;
     }
-    CompletableFuture<Void> drained = new CompletableFuture<>();
+    Semaphore drained = new Semaphore(0);
     loop.execute(() -> drain(closer, drained));
-    drained.join();
+    drained.acquireUninterruptibly();
     transport.stop();
   }
 
@@ -100,10 +99,11 @@ public final class Core {
     return pending;
   }
 
-  private void drain(Thread closer, CompletableFuture<Void> drained) {
+  private void drain(Thread closer, Semaphore drained) {
     List<Hold> held = List.copyOf(holds);
     List<KeptSession> open = List.copyOf(sessions);
     transport.refuse(false);
+    waiters.close();
     for (Hold hold : held) {
       hold.lose(Failure.CLOSED);
       // Another thread may still use the resource. It releases its lock when it has stopped.
@@ -124,7 +124,7 @@ public final class Core {
               Moment.millis() + DRAIN_MAX_MS,
               () -> {
                 transport.refuse(true);
-                drained.complete(null);
+                drained.release();
               });
         };
     whenIdle(held, Moment.millis() + DRAIN_MAX_MS, closeSessions);
@@ -142,8 +142,15 @@ public final class Core {
     }
   }
 
-  private static final class Pending extends CompletableFuture<Reply> implements Runnable {
+  /**
+   * A task and its outcome. A thread of a {@code ForkJoinPool} that waits for a {@code
+   * CompletableFuture} runs other tasks, which would inherit its reentrant locks. That wait also
+   * fails if the pool is saturated, which would leave the grant without a holder.
+   */
+  private static final class Pending implements Runnable {
     private final Task task;
+    private final Semaphore finished = new Semaphore(0);
+    private Reply reply;
     private Runnable cancellation = () -> {};
 
     Pending(Task task) {
@@ -156,8 +163,18 @@ public final class Core {
         cancellation = task.start(this::complete);
       } catch (RuntimeException | Error e) {
         // The caller must not wait for ever.
-        completeExceptionally(e);
+        complete(Reply.failed(new Failure("internal", "failed to start the call", 0, 0, e)));
       }
+    }
+
+    void complete(Reply outcome) {
+      reply = outcome;
+      finished.release();
+    }
+
+    Reply join() {
+      finished.acquireUninterruptibly();
+      return reply;
     }
   }
 }
