@@ -5,11 +5,13 @@ import java.util.Collection;
 import java.util.Queue;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -21,12 +23,23 @@ public final class Loop {
   /** The time for which closing waits for threads, which may be in a callback or a DNS lookup. */
   private static final double JOIN_MAX_MS = 2_000;
 
+  /** The number of messages that may wait for a slow log handler. Later ones are dropped. */
+  private static final int LOG_BACKLOG_MAX = 1_024;
+
   private final Queue<Runnable> tasks = new ConcurrentLinkedQueue<>();
   private final TreeSet<Timer> timers = new TreeSet<>();
   private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
   private final ThreadGroup group = Thread.currentThread().getThreadGroup();
   private final ExecutorService workers =
       Executors.newCachedThreadPool(task -> newThread("evermind-worker", task));
+  private final ExecutorService logWriter =
+      new ThreadPoolExecutor(
+          0,
+          1,
+          60,
+          TimeUnit.SECONDS,
+          new ArrayBlockingQueue<>(LOG_BACKLOG_MAX),
+          task -> newThread("evermind-log", task));
   private final Thread thread = newThread("evermind-loop", this::run);
   private volatile boolean isStopped;
   private long timerCount;
@@ -57,17 +70,12 @@ public final class Loop {
 
   /** Runs a task that may block in a worker. Returns false if no thread can be started for it. */
   public boolean offload(Runnable task) {
-    try {
-      workers.execute(task);
-      return true;
-    } catch (RejectedExecutionException | OutOfMemoryError e) {
-      return false;
-    }
+    return submit(workers, task);
   }
 
-  /** Logs a message in a worker, because the application's handlers may block. */
+  /** Logs a message in another thread, because the application's handlers may block or throw. */
   public void logLater(Level level, String message) {
-    offload(() -> log().log(level, message));
+    submit(logWriter, () -> log().log(level, message));
   }
 
   ExecutorService workers() {
@@ -80,6 +88,7 @@ public final class Loop {
     LockSupport.unpark(thread);
     join(Set.of(thread));
     workers.shutdown();
+    logWriter.shutdown();
     join(threads);
   }
 
@@ -99,6 +108,15 @@ public final class Loop {
     }
     if (isInterrupted) {
       Thread.currentThread().interrupt();
+    }
+  }
+
+  private static boolean submit(ExecutorService executor, Runnable task) {
+    try {
+      executor.execute(task);
+      return true;
+    } catch (RejectedExecutionException | OutOfMemoryError e) {
+      return false;
     }
   }
 
@@ -127,7 +145,7 @@ public final class Loop {
         task.run();
       } catch (RuntimeException | Error e) {
         // Without the loop, no other lock would be renewed or signal its loss.
-        log().log(Level.ERROR, "a task of the Evermind client failed", e);
+        submit(logWriter, () -> log().log(Level.ERROR, "a task of the Evermind client failed", e));
       }
     }
   }

@@ -42,7 +42,7 @@ public final class Loss {
   private static void run(Consumer<? super LockLostException> callback, Failure failure) {
     try {
       callback.accept((LockLostException) failure.toException());
-    } catch (RuntimeException e) {
+    } catch (Throwable e) {
       Loop.log().log(Level.WARNING, "a callback for a lost lock or session failed", e);
     }
   }
