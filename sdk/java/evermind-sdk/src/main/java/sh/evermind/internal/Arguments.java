@@ -53,7 +53,8 @@ public final class Arguments {
     double ms = Math.ceil(value.getSeconds() * 1e3 + value.getNano() / 1e6);
     if (value.isNegative() || ms < min || (long) ms > max) {
       String range = max == Long.MAX_VALUE ? "at least " + min : min + " to " + max;
-      throw new IllegalArgumentException(name + " must be " + range + " ms, not " + value);
+      throw new IllegalArgumentException(
+          name + " must be " + range + " ms, not " + (long) ms + " ms (" + value + ")");
     }
     return (long) ms;
   }
