@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static sh.evermind.tests.Threads.inOtherThread;
 import static sh.evermind.tests.Threads.until;
 
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
@@ -22,6 +23,8 @@ import sh.evermind.LockRequest;
 import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
+import sh.evermind.internal.http.Loop;
+import sh.evermind.internal.http.Transport;
 import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
@@ -76,6 +79,24 @@ class CloseTest {
         });
     session.close();
     closed.await();
+  }
+
+  /** Only newer JVMs register the HTTP client with a cleaner, as in the nightly run. */
+  @Test
+  void closedClientIsGarbage() throws Exception {
+    WeakReference<Loop> loop = stoppedLoop();
+    until(
+        () -> {
+          System.gc();
+          return loop.refersTo(null);
+        });
+  }
+
+  private static WeakReference<Loop> stoppedLoop() {
+    Transport transport = new Transport(List.of("http://127.0.0.1:1"), "key", null);
+    transport.loop.execute(() -> transport.loop.after(HOUR.toMillis(), transport::isIdle));
+    transport.stop();
+    return new WeakReference<>(transport.loop);
   }
 
   private static List<String> namesSince(Set<Thread> before) {

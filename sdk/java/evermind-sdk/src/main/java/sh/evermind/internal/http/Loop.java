@@ -148,6 +148,8 @@ public final class Loop {
         submit(logWriter, () -> log().log(Level.ERROR, "a task of the Evermind client failed", e));
       }
     }
+    // The JDK's cleaner reaches this loop through the HTTP client, to which a timer may refer.
+    timers.clear();
   }
 
   /** A scheduled task. */

@@ -15,6 +15,9 @@ import javax.net.ssl.SSLParameters;
  * joins the thread group of its creator, so a group of its own identifies it.
  */
 final class OwnedHttpClient {
+  /** Static, because a reference back to the client would keep the JDK's cleaner from running. */
+  private static final SSLContext NO_TLS = new SSLContext(null, null, "none") {};
+
   final HttpClient client;
   private final ThreadGroup group = new ThreadGroup("evermind-http");
 
@@ -23,7 +26,7 @@ final class OwnedHttpClient {
     var builder = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).executor(executor);
     if (tls == null) {
       // The default context would load all trusted certificates, which dominates the start.
-      builder.sslContext(new SSLContext(null, null, "none") {});
+      builder.sslContext(NO_TLS);
       builder.sslParameters(new SSLParameters(null, new String[] {"TLSv1.3"}));
     } else {
       builder.sslContext(tls);
