@@ -130,7 +130,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait time.Duration) 
 	if err == nil && !(body.Acquired && body.FencingToken > 0 && body.ExpiresIn != nil && body.Waited != nil) {
 		err = notUnderstood()
 	}
-	if err != nil && !t.ownUUID && (reply.Code == "" || reply.Unsure()) {
+	if err != nil && !t.ownUUID && (reply.Code == "" || reply.Undecided()) {
 		c.tasks.Fork(func() {
 			defer operation.End()
 			c.abandon(holderBody{Key: t.keys[0], UUID: t.UUID}, t.session, operation)

@@ -213,7 +213,6 @@ func (f *failover) accept(a *attempt) Reply {
 	reply.Forgotten = f.forgotten
 	if reply.foreign {
 		f.t.endpoints.leave(a.position)
-		reply.masks = f.uncertain
 		return reply
 	}
 	f.t.endpoints.stay(a.position)

@@ -38,7 +38,6 @@ type Reply struct {
 	Forgotten bool
 
 	foreign bool // The response is not from a node, but for example from a proxy.
-	masks   bool // The response is foreign, and an earlier request may have taken effect.
 	broken  bool // The connection broke or was refused.
 	repeat  bool // A batch left the operation to a single request.
 }
@@ -80,7 +79,7 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 // Unsure returns true if a call may have taken effect although it failed. A proxy may have replaced
 // the response, and 421, 429 and 503 do not rule out that an earlier request succeeded.
 func (r *Reply) Unsure() bool {
-	return r.masks || r.Code != "" && (r.Status < 400 || r.Status >= 500 || r.Status == http.StatusRequestTimeout ||
+	return r.Code != "" && (r.Status < 400 || r.Status >= 500 || r.Status == http.StatusRequestTimeout ||
 		r.Status == http.StatusMisdirectedRequest || r.Status == http.StatusTooManyRequests)
 }
 
