@@ -52,7 +52,7 @@ func WithLease(lease time.Duration) Option {
 
 // WithWait sets the longest wait for a lock that is held: 0, any positive duration, or [Forever].
 // The default is 5 s. After the wait the call fails with [ErrNotAcquired]. The context can end the
-// wait earlier.
+// wait earlier. A bare number is in nanoseconds: write 30*time.Second, not 30.
 //
 // A call that waits at the server keeps up to three connections open. A client has at most 1,000 of
 // them, and 500 for one key. Further calls try once, and then queue in the client, where one call
