@@ -115,5 +115,19 @@
         </plugin>
       </plugins>
     </pluginManagement>
+    <plugins>
+      <!-- An IDE shows the documentation from the sources. -->
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+        <version>3.3.1</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>jar-no-fork</goal>
+            </goals>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
   </build>
 </project>
