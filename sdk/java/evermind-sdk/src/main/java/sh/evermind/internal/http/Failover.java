@@ -188,7 +188,7 @@ final class Failover {
   private void retry(Reply reply) {
     Failure failure = reply.failure();
     gone = failure.status() == 410 ? reply : gone;
-    untrusted = failure.is("untrusted_certificate") ? untrusted + 1 : 0;
+    untrusted = failure.isUntrusted() ? untrusted + 1 : 0;
     // A pending request may be at a node that still has the events.
     boolean isGone =
         gone != null && tries >= endpoints.count() && attempts.stream().noneMatch(Attempt::isOpen);

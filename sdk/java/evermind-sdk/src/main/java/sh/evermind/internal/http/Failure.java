@@ -2,6 +2,7 @@ package sh.evermind.internal.http;
 
 import java.net.ConnectException;
 import java.util.Set;
+import javax.net.ssl.SSLException;
 import sh.evermind.errors.AuthenticationException;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.InvalidRequestException;
@@ -65,7 +66,22 @@ public record Failure(
   }
 
   boolean wasNeverSent() {
-    return cause instanceof ConnectException || is("untrusted_certificate");
+    return cause instanceof ConnectException || isUntrusted();
+  }
+
+  /** Returns true if the peer has an invalid certificate, or does not use TLS. */
+  boolean isUntrusted() {
+    return is("untrusted_certificate") || isPlaintext(cause);
+  }
+
+  /** Returns true if the reply to a TLS handshake was not TLS. The JDK has no type for this. */
+  static boolean isPlaintext(Throwable error) {
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      if (cause instanceof SSLException && cause.toString().contains("nrecognized SSL message")) {
+        return true;
+      }
+    }
+    return false;
   }
 
   /** Returns true if the connection broke or was refused. */

@@ -120,6 +120,9 @@ final class Sender {
         error instanceof ConnectException
             ? "failed to connect; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
             : error.toString();
+    if (Failure.isPlaintext(error)) {
+      why = "the response is not TLS; hint: if the cluster does not use TLS, use http://";
+    }
     String message = "no node answered: " + request.endpoint() + ": " + why;
     return new Failure("unreachable", message, 0, 0, error);
   }
