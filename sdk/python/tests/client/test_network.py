@@ -36,6 +36,17 @@ def test_an_unknown_ca_is_refused(secure: DevCluster, monkeypatch: pytest.Monkey
         client.get("k")
 
 
+def test_an_endpoint_without_tls_fails_at_once(
+    evermind_cluster: DevCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("DEBUG", "evermind")
+    endpoint = evermind_cluster.endpoints[0].replace("http:", "https:")
+    client = evermind.Client(endpoint, api_key=evermind_cluster.api_key)
+    with client, pytest.raises(evermind.Unavailable, match=r"hint: .* use http://"):
+        client.get("k")
+    assert "retrying" not in caplog.text
+
+
 def test_a_wrong_name_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     resolve = socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda _, *a, **k: resolve("127.0.0.1", *a, **k))

@@ -11,11 +11,18 @@ from evermind._http.request import Request
 from evermind._time import now
 
 
+def is_plaintext(failure: BaseException | None) -> bool:
+    """Return `True` if the reply to a TLS handshake was not TLS."""
+    # The reason depends on the version of OpenSSL.
+    reasons = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+    return isinstance(failure, NotSent) and getattr(failure.__cause__, "reason", None) in reasons
+
+
 def _hint(failure: Exception) -> str:
     """Return the end of the message for a failure that a wrong endpoint usually causes."""
     if isinstance(failure.__cause__, ConnectionRefusedError):
         return "; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
-    if getattr(failure.__cause__, "reason", None) == "WRONG_VERSION_NUMBER":
+    if is_plaintext(failure):
         return "; hint: if the cluster does not use TLS, use http://"
     return ""
 

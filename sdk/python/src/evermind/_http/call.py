@@ -6,7 +6,7 @@ import math
 import ssl
 
 from evermind._errors import EvermindError, OutcomeUnknown, Unavailable
-from evermind._http.attempt import Attempt
+from evermind._http.attempt import Attempt, is_plaintext
 from evermind._http.backoff import Backoff
 from evermind._http.batcher import Batcher
 from evermind._http.cluster import Cluster
@@ -280,6 +280,6 @@ class Call:
 
 
 def _is_untrusted(error: BaseException | None) -> bool:
-    while error and not isinstance(error, ssl.SSLCertVerificationError):
+    while error and not (isinstance(error, ssl.SSLCertVerificationError) or is_plaintext(error)):
         error = error.__cause__
     return error is not None
