@@ -122,6 +122,9 @@ for (const [name, kind] of Object.entries(CLASSES)) {
   Object.defineProperty(kind.prototype, KINDS, { value: ['EvermindError', name] });
 }
 
+/** The codes of a node that cannot serve a request now. */
+const NOT_SERVING = ['no_leader', 'no_cluster', 'not_ready', 'restoring', 'stopping', 'wrong_cluster'];
+
 const BY_CODE: Record<string, typeof EvermindError> = {
   lock_held: LockNotAcquiredError,
   evicted: LockNotAcquiredError,
@@ -135,12 +138,6 @@ const BY_CODE: Record<string, typeof EvermindError> = {
   unauthorized: AuthError,
   rate_limited: RateLimitedError,
   limit_reached: RateLimitedError,
-  no_leader: UnavailableError,
-  no_cluster: UnavailableError,
-  not_ready: UnavailableError,
-  restoring: UnavailableError,
-  stopping: UnavailableError,
-  wrong_cluster: UnavailableError,
   unreachable: UnavailableError,
   outcome_unknown: OutcomeUnknownError,
   invalid_request: InvalidRequestError,
@@ -158,21 +155,14 @@ const BY_CODE: Record<string, typeof EvermindError> = {
  * request can be retried.
  */
 export function isNothingDone(error: EvermindError | undefined): boolean {
-  return [
-    'no_leader',
-    'no_cluster',
-    'not_ready',
-    'restoring',
-    'stopping',
-    'wrong_cluster',
-    'internal',
-  ].includes(error?.code ?? '');
+  return [...NOT_SERVING, 'internal'].includes(error?.code ?? '');
 }
 
 /** Creates an error of the class for its code. */
 export function errorOf(message: string, details: ErrorDetails): EvermindError {
-  // From a proxy that cannot reach its node.
-  const other = details.code.startsWith('http_5') ? UnavailableError : EvermindError;
-  const kind = BY_CODE[details.code] ?? other;
+  const { code } = details;
+  // `http_5…` is from a proxy that cannot reach its node.
+  const other = NOT_SERVING.includes(code) || code.startsWith('http_5') ? UnavailableError : EvermindError;
+  const kind = BY_CODE[code] ?? other;
   return new kind(message, details);
 }

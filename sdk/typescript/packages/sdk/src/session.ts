@@ -48,7 +48,7 @@ export class Session implements Reliance {
   /** The monotonic time at which the wall clock was first seen to be past the deadline. */
   #doubted: number | undefined;
   #keeping = false;
-  #stopTicking: () => void = () => undefined;
+  #stopTicking: (() => void) | undefined;
 
   /** @internal */
   constructor(core: Core, reply: Reply) {
@@ -207,7 +207,7 @@ export class Session implements Reliance {
 
   #finish(why: string): LockLostError {
     const error = new LockLostError(`the session has ended: ${why}`, { code: 'lock_lost' });
-    this.#stopTicking();
+    this.#stopTicking?.();
     this.#core.sessions.delete(this.id);
     this.#end.abort(error);
     for (const lock of this.#locks) lock.check();

@@ -30,12 +30,8 @@ export function onAbort(signal: AbortSignal, task: () => void): () => void {
     task();
     return () => undefined;
   }
-  let due = tasks.get(signal);
-  if (!due) {
-    due = new Set();
-    tasks.set(signal, due);
-  }
-  const all = due;
+  const all = tasks.get(signal) ?? new Set();
+  tasks.set(signal, all);
   if (all.size === 0) signal.addEventListener('abort', aborted);
   all.add(task);
   return () => {

@@ -15,16 +15,8 @@ interface Storage {
   run<A, T>(store: readonly Frame[], routine: (argument: A) => T, argument: A): T;
 }
 
-let storage: Storage | null | undefined;
-
-/** Returns the async context that tracks the enclosing locks, or null if the runtime has none. */
-function context(): Storage | null {
-  if (storage === undefined) {
-    const hooks = builtin('node:async_hooks') as { AsyncLocalStorage?: new () => Storage } | undefined;
-    storage = hooks?.AsyncLocalStorage ? new hooks.AsyncLocalStorage() : null;
-  }
-  return storage;
-}
+/** The async context that tracks the enclosing locks. Created for the first routine, if the runtime has one. */
+let storage: Storage | undefined;
 
 function isHeld({ core, holding }: Frame): boolean {
   return core.holdings.has(holding.lock);
@@ -32,7 +24,7 @@ function isHeld({ core, holding }: Frame): boolean {
 
 /** Throws `reentrant` if the request cannot be granted before an enclosing routine has returned. */
 export function refuseReentry(core: Core, asked: AcquireBody): void {
-  const frames = context()?.getStore();
+  const frames = storage?.getStore();
   if (!frames) return;
   let permits = asked.permits ?? 1;
   for (const frame of frames) {
@@ -53,10 +45,13 @@ export function refuseReentry(core: Core, asked: AcquireBody): void {
 
 /** Runs `routine` with the lock in its async context, so that re-entrant acquires are detected. */
 export function under<T>(core: Core, holding: Holding, routine: (lock: Holding['lock']) => T): T {
-  const store = context();
-  if (!store) return routine(holding.lock);
+  if (!storage) {
+    const hooks = builtin('node:async_hooks') as { AsyncLocalStorage?: new () => Storage } | undefined;
+    storage = hooks?.AsyncLocalStorage && new hooks.AsyncLocalStorage();
+  }
+  if (!storage) return routine(holding.lock);
   // Tasks that start each other would otherwise accumulate the frames of all their ancestors.
-  const frames = store.getStore()?.filter(isHeld) ?? [];
+  const frames = storage.getStore()?.filter(isHeld) ?? [];
   frames.push({ core, holding });
-  return store.run(frames, routine, holding.lock);
+  return storage.run(frames, routine, holding.lock);
 }

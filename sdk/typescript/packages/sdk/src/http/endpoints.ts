@@ -34,12 +34,12 @@ export class Endpoints {
 
   /** Sorts the endpoints by latency, given in the order of {@link urls}, and selects the first. */
   sort(distances: readonly number[]): void {
-    const { count } = this;
     const order = distances.map((distance, at) => ({ distance, base: this.urls[at] ?? '' }));
-    order.sort((a, b) => (a.distance === b.distance ? 0 : a.distance - b.distance));
+    // The difference of two infinite distances is NaN, which `sort` treats as 0.
+    order.sort((a, b) => a.distance - b.distance);
     this.urls = order.map(({ base }) => base);
     // A new round: calls in progress do not change the choice.
-    this.#current = (Math.floor(this.#current / count) + 1) * count;
+    this.#current += this.count - (this.#current % this.count);
   }
 
   /** Makes later calls use this endpoint, unless another call has already failed over to a later one. */

@@ -47,7 +47,7 @@ export class Transport {
 
   /** @throws TypeError for an endpoint or a `fetch` that cannot be used. */
   constructor({ endpoint, headers = {}, fetch, region, onRetry }: TransportOptions) {
-    const endpoints = new Endpoints(endpoint ?? undefined);
+    const endpoints = new Endpoints(endpoint);
     if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
     const sender = !fetch && native ? native() : overFetch(fetch);
     const { send } = new Batcher(inOneCluster(sender), { ...headers, ...JSON_TYPE });
