@@ -132,11 +132,9 @@ export async function abandon(
  * the response, and 421, 429 and 503 do not rule out that an earlier attempt succeeded.
  */
 export function isUnsure(error: EvermindError | undefined): boolean {
-  const status = error?.status ?? 0;
-  return (
-    error !== undefined &&
-    (status < 400 || status >= 500 || status === 429 || status === 421 || status === 408)
-  );
+  // Only an error of the API has an object as its body.
+  const status = typeof error?.body === 'object' ? (error.status ?? 0) : 0;
+  return error !== undefined && (status < 400 || status >= 500 || [408, 421, 429].includes(status));
 }
 
 /** Adds the lock and its holder to the message of a refusal that concerns the lock. */
