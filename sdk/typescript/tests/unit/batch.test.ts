@@ -86,6 +86,23 @@ describe('calls', () => {
     expect(seen.slice(1).every(({ signal }) => signal.aborted)).toBe(true);
   });
 
+  test('are hedged in batches beyond 64 single requests in progress', async () => {
+    const { evermind, seen } = batching(undefined, { endpoint: ['http://a', 'http://b'] });
+    // Single requests stop counting when they are cancelled, and when they are answered.
+    for (const answered of [0, 1, 0]) {
+      const calls = Promise.all(keysOf(200).map((key) => evermind.extend({ key, uuid: 'u', extendBy: 1 })));
+      await turn();
+      // The timers fire in one turn, as they do with `node:http`.
+      vi.advanceTimersByTime(1_100);
+      await turn();
+      const singles = seen.filter(({ isBatch }) => !isBatch);
+      expect(singles).toHaveLength(64);
+      seen.splice(0).slice(answered).forEach(willing);
+      await calls;
+      await vi.advanceTimersByTimeAsync(15_000);
+    }
+  });
+
   test.for([[[]], [[null, null]], [{}]])('use no result of the malformed response %j', async ([body]) => {
     const { evermind } = batching((exchange) => {
       if (exchange.isBatch) exchange.respond(Response.json(body));

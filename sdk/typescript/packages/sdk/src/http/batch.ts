@@ -19,6 +19,11 @@ const FRAMING = 100;
 const SINGLES_FOR = 10_000;
 /** A batch without a response after this many ms has failed. A batch never waits for a lock. */
 const STALLED_AFTER = 2_000;
+/**
+ * The most extends, releases and keep-alives in progress that avoid batches. Each needs a connection,
+ * so while a node hangs, thousands of renewals would use up the file descriptors.
+ */
+const SINGLES_MAX = 64;
 
 /** The operations that a batch can contain, by the path of their single request. */
 const OPERATIONS: Record<string, string | undefined> = {
@@ -61,6 +66,8 @@ export class Batcher {
   readonly #lanes = new Map<string, Entry[]>();
   /** The monotonic time in ms until which each endpoint gets only single requests. */
   readonly #pausedUntil = new Map<string, number>();
+  /** The requests that count against {@link SINGLES_MAX}. */
+  readonly #singles = new Set<Entry>();
 
   /** `headers` are the headers of a batch. */
   constructor(sender: Sender, headers: Record<string, string>) {
@@ -71,7 +78,11 @@ export class Batcher {
   readonly send: Send = (request, done) => {
     const { base, path } = request;
     const entry: Entry = { request, done };
-    if (request.alone || !OPERATIONS[path] || monotonic() < (this.#pausedUntil.get(base) ?? 0)) {
+    const avoidsBatch = monotonic() < (this.#pausedUntil.get(base) ?? 0) || request.alone;
+    // An acquire may be waiting for its lock, and a batch cannot take its place.
+    if (!OPERATIONS[path] || (avoidsBatch && path === '/lock/acquire')) this.#sendSingle(entry);
+    else if (avoidsBatch && this.#singles.size < SINGLES_MAX) {
+      this.#singles.add(entry);
       this.#sendSingle(entry);
     } else {
       if (this.#lanes.size === 0) this.#sender.defer(this.#flush);
@@ -79,6 +90,7 @@ export class Batcher {
       if (!this.#lanes.get(url)?.push(entry)) this.#lanes.set(url, [entry]);
     }
     return () => {
+      this.#singles.delete(entry);
       entry.isCancelled = true;
       entry.cancel?.();
     };
@@ -108,7 +120,12 @@ export class Batcher {
     const { request, done } = entry;
     // A single acquire may wait at the server, which needs a slot.
     if (request.claimSlot?.() === false) done(responseOf({ status: QUEUED, body: { queued: true } }));
-    else entry.cancel = this.#sender.send(request, done);
+    else {
+      entry.cancel = this.#sender.send(request, (response, cause) => {
+        this.#singles.delete(entry);
+        done(response, cause);
+      });
+    }
   }
 
   #sendBatch(entries: Entry[]): void {

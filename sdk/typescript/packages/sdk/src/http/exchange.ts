@@ -41,7 +41,7 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
-  /** True if the request must not be part of a batch. */
+  /** True to avoid a batch. Only an acquire is then certain to be a single request. */
   readonly alone?: boolean | undefined;
   /** Called before a single request is sent. If it returns false, the response is {@link QUEUED}. */
   readonly claimSlot?: (() => boolean) | undefined;
