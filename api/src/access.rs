@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use evermind_raft::peer::Secret;
 use futures_util::future::BoxFuture;
 
 use crate::contract::admin_tokens::AdminTokens;
@@ -14,6 +15,8 @@ use crate::server::cors::Origin;
 pub struct Access {
     /// The tokens that are accepted on the admin routes. `None` disables those routes.
     pub admin: Option<AdminTokens>,
+    /// The cluster secret, from which the key of the console's cookie is derived.
+    pub cluster_secret: Option<Secret>,
     /// The file that receives one line before and one line after each administrative change.
     pub audit_file: Option<Arc<dyn AuditFile>>,
     /// The access policy for `/metrics`.

@@ -196,6 +196,7 @@ async fn serve(
     };
     let access = Access {
         admin: config.admin_token,
+        cluster_secret: config.cluster_secret,
         audit_file: audit_file.map(|file| Arc::new(file) as _),
         metrics: config.metrics,
         gauges,

@@ -28,6 +28,8 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 
+const MISSING: &str = "the header Authorization is missing";
+
 /// An authenticated request. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
@@ -205,9 +207,7 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
     let (value, more) = (values.next(), values.next());
     let value = value.ok_or_else(|| {
         let scheme = what.to_lowercase();
-        unauthorized(format!(
-            "the header Authorization is missing; send Authorization: Bearer <{scheme}>"
-        ))
+        unauthorized(format!("{MISSING}; send Authorization: Bearer <{scheme}>"))
     })?;
     if more.is_some() {
         return Err(unauthorized("duplicate header Authorization"));
@@ -225,6 +225,11 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
         )));
     }
     Ok(secret)
+}
+
+/// Returns `true` if `problem` reports a request without the header `Authorization`.
+pub(crate) fn lacks_authorization(problem: &Problem) -> bool {
+    problem.code() == Code::Unauthorized && problem.detail().starts_with(MISSING)
 }
 
 fn unauthorized(detail: impl Into<Cow<'static, str>>) -> Problem {

@@ -22,6 +22,7 @@ use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::{Backend, Clock, Events};
 use crate::contract::admin_tokens::AdminTokens;
 use crate::limits::Limits;
+use crate::metrics::deadlocks::DeadlockCounts;
 use crate::metrics::gauges::Gauges;
 use crate::metrics::http::HttpMetrics;
 
@@ -50,6 +51,7 @@ pub(crate) struct AppState<B> {
     pub(crate) http_metrics: Arc<HttpMetrics>,
     pub(crate) metrics_access: MetricsAccess,
     pub(crate) gauges: Arc<Gauges>,
+    pub(crate) deadlocks: DeadlockCounts,
     pub(crate) browsers: Arc<Browsers>,
     pub(crate) retry_costs: RetryCosts,
     pub(crate) advises: bool,
@@ -79,8 +81,11 @@ impl StopSignal {
 
 impl<B: Backend> AppState<B> {
     pub(crate) fn new(backend: B, limits: Limits, access: Access) -> Self {
+        let (events, clock) = (backend.events(), backend.clone());
+        let wall_ms = move || clock.now_ms(Clock::Wall);
+        let browsers = Browsers::new(access.cluster_secret.as_ref(), &events.cluster_id, wall_ms);
         Self {
-            events: backend.events(),
+            events,
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),
@@ -89,8 +94,9 @@ impl<B: Backend> AppState<B> {
             http_metrics: Arc::default(),
             metrics_access: access.metrics,
             gauges: access.gauges,
+            deadlocks: DeadlockCounts::default(),
             advises: access.advises,
-            browsers: Arc::new(Browsers::new()),
+            browsers: Arc::new(browsers),
             retry_costs: RetryCosts::new(std::time::Instant::now()),
             licence_rate: limits.licence_requests_per_second.map(LicenceRate::new),
             address_rate: AddressRate::new(limits.address_requests_per_second),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use evermind_lock::key_terms::Permissions;
 use evermind_protocol::Code;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -13,6 +14,7 @@ use serde::Serialize;
 use crate::admission::Purpose;
 use crate::admission::browsers::FROM_CONSOLE;
 use crate::backend::Backend;
+use crate::contract::accounts::permission_words;
 use crate::contract::encode::json;
 use crate::contract::fields::{Fields, read_body};
 use crate::contract::problem::Problem;
@@ -21,7 +23,9 @@ use crate::request::body;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 
-#[derive(Serialize)]
+const NEITHER: &str = "this is neither an API key nor an admin token of this cluster";
+
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Visitor {
     /// The name of the admin token, if the user logged in with one.
@@ -30,6 +34,12 @@ struct Visitor {
     /// The identity (lock namespace) of the API key, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<String>,
+    /// The prefix of the API key, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Option<String>,
+    /// The permissions of the API key.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    permissions: Vec<&'static str>,
 }
 
 async fn visitor<B: Backend>(
@@ -43,7 +53,7 @@ async fn visitor<B: Backend>(
         let name = authenticate_operator(state, headers, connection)?;
         return Ok(Visitor {
             operator: Some(name),
-            identity: None,
+            ..Visitor::default()
         });
     }
     let admitted = authenticate(state, headers, connection, Purpose::Read).await;
@@ -52,11 +62,24 @@ async fn visitor<B: Backend>(
     {
         // The secret may be a guess at an admin token, so apply the per-address rate limit.
         state.address_rate.check(connection.address)?;
+        // The error for a generated key is more exact: mistyped, expired, or a licence key.
+        if !secret.starts_with(b"evk_") && !secret.starts_with(b"evl_") {
+            let detail = match tokens {
+                Some(_) => NEITHER,
+                None => "this is not an API key, and this node was started without an admin token",
+            };
+            return Err(Problem::new(Code::Unauthorized, detail));
+        }
     }
-    let identity = admitted?.admitted()?.caller.identity.to_string();
+    let key = admitted?.admitted()?.caller;
+    let terms = key.terms.as_ref();
+    let prefix = terms.and_then(|terms| terms.prefix.as_ref());
+    let permissions = terms.map_or(Permissions::DEFAULT, |terms| terms.permissions);
     Ok(Visitor {
         operator: None,
-        identity: Some(identity),
+        identity: Some(key.identity.to_string()),
+        prefix: prefix.map(|prefix| prefix.as_str().to_owned()),
+        permissions: permission_words(permissions).collect(),
     })
 }
 
@@ -88,18 +111,13 @@ pub(crate) async fn log_in<B: Backend>(
         Ok(fields.required_secret(SECRET, &allowed)?.trim().to_owned())
     })?;
     let authorization = HeaderValue::from_str(&format!("Bearer {secret}"));
-    let mut authorization = authorization.map_err(|_| {
-        Problem::new(
-            Code::Unauthorized,
-            "this is neither an API key nor an admin token",
-        )
-    })?;
+    let mut authorization = authorization.map_err(|_| Problem::new(Code::Unauthorized, NEITHER))?;
     authorization.set_sensitive(true);
     headers.insert(AUTHORIZATION, authorization.clone());
     let visitor = visitor(&state, &headers, &connection).await?;
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let is_secure = origin.is_some_and(|origin| origin.starts_with("https://"));
-    let who = (authorization, visitor.identity.clone());
+    let who = (&authorization, visitor.identity.as_deref());
     let cookie = state.browsers.log_in(who, &headers, is_secure)?;
     Ok(with_cookie(json(&visitor), &cookie))
 }

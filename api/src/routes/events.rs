@@ -1,6 +1,7 @@
 //! `GET /v1/events` and `/admin/events`: streams of lock events.
 
 mod encoding;
+pub(crate) mod history;
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -249,11 +250,8 @@ impl<B: Backend> Feed<B> {
     /// Checks that the client is still authorised. Called after reading events, so that an event
     /// from after the API key's revocation is never sent.
     fn check(&self) -> Result<(), Problem> {
-        if (self.browser).is_some_and(|browser| !self.state.browsers.is_logged_in(browser)) {
-            return Err(Problem::new(
-                Code::Unauthorized,
-                "this browser has logged out",
-            ));
+        if let Some(browser) = self.browser {
+            self.state.browsers.check(browser)?;
         }
         if let Principal::Key(admitted) = &self.who {
             check_key(&self.state, admitted.caller.id)?;

@@ -21,6 +21,7 @@ use crate::backend::Backend;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{Limits, REQUEST_ID_BYTES_MAX};
 use crate::metrics::http::HttpMetrics;
+use crate::request::auth::lacks_authorization;
 use crate::request::connection::{ClientConnection, full};
 use crate::request::respond::{method_not_allowed, not_found};
 use crate::request::state::AppState;
@@ -190,9 +191,9 @@ impl App {
             // A load balancer may pass the client's next connection to the right cluster.
             problem.closing().into_response()
         } else if operation == LockOperation::Other {
-            let browser = self.browsers.authorize(request.headers_mut());
+            let login = self.browsers.authorize(request.headers_mut());
             let extensions = request.extensions_mut();
-            if let Some(browser) = browser {
+            if let Some(Ok(browser)) = login {
                 extensions.insert(browser);
             }
             extensions.insert(connection);
@@ -200,9 +201,14 @@ impl App {
             // The router is always ready, so `poll_ready` is skipped. Its large future is boxed to
             // keep this function's future small for lock requests.
             let routing = Box::pin(self.router.clone().call(request));
-            match routing.await {
-                Ok(response) => response,
-                Err(never) => match never {},
+            let Ok(response) = routing.await;
+            // The handler would tell a browser to send the header `Authorization`.
+            let problem = response.extensions().get::<Problem>();
+            match login {
+                Some(Err(reason)) if problem.is_some_and(lacks_authorization) => {
+                    Problem::from(reason).into_response()
+                }
+                _ => response,
             }
         } else {
             let locks = Arc::clone(&self.locks);

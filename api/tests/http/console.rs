@@ -1,7 +1,9 @@
 //! The console: its files, and the log-in of a browser.
 
+use std::path::Path;
 use std::time::Duration;
 
+use evermind_api::{Access, AdminTokens, App, Limits};
 use serde_json::json;
 
 use crate::support::fake::Answer;
@@ -17,13 +19,36 @@ async fn send(server: &Server, head: &str, more: &str, body: &str) -> (u16, Stri
     let request = format!(
         "{head} HTTP/1.1\r\nhost: t\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n{more}\r\n{body}"
     );
-    let text = String::from_utf8(server.raw(request).await).unwrap();
+    // A compressed file is not text.
+    let text = String::from_utf8_lossy(&server.raw(request).await).into_owned();
     let status = text.split(' ').nth(1).unwrap().parse().unwrap();
     (status, text)
 }
 
 async fn status_of(server: &Server, head: &str, more: &str) -> u16 {
     send(server, head, more, "").await.0
+}
+
+/// Returns the URL that the script at the URL `base` imports with a relative `link`.
+fn resolve(base: &str, link: &str) -> String {
+    let mut parts: Vec<_> = base.split('/').collect();
+    parts.pop();
+    for part in link.split('/').filter(|part| *part != ".") {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
+/// Counts the scripts and style sheets in `path`.
+fn sources(path: &Path) -> usize {
+    match path.read_dir() {
+        Ok(entries) => entries.map(|entry| sources(&entry.unwrap().path())).sum(),
+        Err(_) => usize::from(path.extension().is_some_and(|e| e == "js" || e == "css")),
+    }
 }
 
 #[tokio::test]
@@ -47,14 +72,19 @@ async fn the_page_loads_its_files_from_this_server() {
         let (status, text) = send(&server, &format!("GET /console/{file}"), "", "").await;
         assert_eq!(status, 200, "{file}");
         assert!(text.contains("immutable"), "{file}");
-        for found in text.split('\'').filter_map(|text| text.strip_prefix("./")) {
-            if !files.iter().any(|known| known == found) {
-                files.push(found.to_owned());
+        let links = text.split('\'').filter(|text| text.contains(".js?"));
+        // Only type comments import `types.js`.
+        for link in links.filter(|link| !link.contains("/types.js")) {
+            let found = resolve(&file, link);
+            if !files.contains(&found) {
+                files.push(found);
             }
         }
         at += 1;
     }
-    assert_eq!(files.len(), 11, "{files:?}");
+    let app = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/app");
+    let vendored = 5;
+    assert_eq!(files.len(), sources(&app) + vendored, "{files:?}");
     assert_eq!(status_of(&server, "GET /console/other.js", "").await, 404);
 }
 
@@ -102,4 +132,51 @@ async fn a_browser_logs_in_with_a_key_or_a_token() {
     let wrong = json!({ "secret": "nobody has this" }).to_string();
     let (status, _) = send(&server, "POST /console/session", FROM, &wrong).await;
     assert_eq!(status, 401);
+}
+
+#[tokio::test]
+async fn another_node_accepts_a_login_while_its_token_is_valid() {
+    let server = Server::start(Answer::Grant).await;
+    let body = json!({ "secret": ADMIN_TOKEN }).to_string();
+    let (_, reply) = send(&server, "POST /console/session", FROM, &body).await;
+    let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
+    let cookie = cookie.split(';').next().unwrap();
+    for (token, status) in [
+        (ADMIN_TOKEN, 200),
+        ("0123456789abcdef-another-admin-token", 401),
+    ] {
+        let access = Access {
+            admin: AdminTokens::parse(token).ok(),
+            ..Access::default()
+        };
+        let other = App::new(server.fake.clone(), Limits::default(), access);
+        let request = http::Request::get("/admin/cluster")
+            .header("host", "t")
+            .header("x-evermind-console", "1")
+            .header("cookie", cookie);
+        let request = request.body(axum::body::Body::empty()).unwrap();
+        let response = other.call(request, [127, 0, 0, 1].into()).await;
+        assert_eq!(response.status(), status);
+    }
+}
+
+#[tokio::test]
+async fn a_failed_login_reports_its_reason() {
+    let server = Server::start(Answer::Grant).await;
+    let forged = format!("{FROM}cookie: evermind-console-c1c1c1c1=forged\r\n");
+    let wrong = json!({ "secret": "nobody-has-this" }).to_string();
+    for (head, more, body, reason) in [
+        ("GET /v1/cluster", FROM, "", "sent no login cookie"),
+        ("GET /admin/cluster", &forged, "", "cannot decrypt"),
+        (
+            "POST /console/session",
+            &forged,
+            &wrong,
+            "neither an API key",
+        ),
+        ("GET /v1/cluster", "", "", "Authorization is missing"),
+    ] {
+        let (status, reply) = send(&server, head, more, body).await;
+        assert!(status == 401 && reply.contains(reason), "{reply}");
+    }
 }

@@ -38,7 +38,8 @@ impl Secret {
         &self.first
     }
 
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
+    /// Returns the accepted secrets, starting with the secret that this node authenticates with.
+    pub fn accepted(&self) -> impl Iterator<Item = &[u8]> {
         let second = self.second.iter();
         std::iter::once(&self.first).chain(second).map(|key| &**key)
     }
