@@ -54,7 +54,7 @@ pub(crate) struct Call {
     /// The type of the call in a batch. `None` if the call always needs its own request.
     pub(crate) batch_op: Option<BatchOp>,
     /// True if an earlier request of the call is unanswered. That may be a stalled batch, so a
-    /// hedged request is never batched.
+    /// hedged request avoids batches.
     pub(crate) is_hedge: bool,
     /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,

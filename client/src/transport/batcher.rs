@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use evermind_protocol::{BODY_BYTES_MAX, BatchOp, STATUS_QUEUED};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use self::codec::BatchBody;
 use self::lane::{Drain, Lane, Slot};
@@ -32,6 +32,9 @@ const CALL_BYTES_MAX: usize = BODY_BYTES_MAX / 4;
 const PAUSE: Duration = Duration::from_secs(10);
 /// A batch without a response after this long has failed. A batch never waits for a lock.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// The maximum number of extends, releases and keep-alives in flight that avoid batches. Each needs
+/// a connection, so while a node hangs, thousands of renewals would use up the file descriptors.
+const SINGLES_MAX: usize = 64;
 
 /// The calls that wait for a request to one endpoint.
 pub(crate) struct Batcher {
@@ -42,6 +45,7 @@ pub(crate) struct Batcher {
     keep_alives: Arc<Lane<Entry>>,
     extends_and_releases: Arc<Lane<Entry>>,
     paused_until: Mutex<Option<Moment>>,
+    singles: Semaphore,
 }
 
 struct Entry {
@@ -67,6 +71,7 @@ impl Batcher {
             keep_alives: Lane::new(),
             extends_and_releases: Lane::new(),
             paused_until: Mutex::new(None),
+            singles: Semaphore::new(SINGLES_MAX),
         })
     }
 
@@ -83,7 +88,17 @@ impl Batcher {
         mut timeout: Duration,
     ) -> Result<Result<Reply, TransportError>, Error> {
         let mut slot = None;
-        if let Some(op) = call.batch_op.filter(|op| self.takes(*op, &call, pinned)) {
+        let mut batch_op = call.batch_op.filter(|op| can_batch(*op, &call, pinned));
+        let mut permit = None;
+        if batch_op.is_some() && self.prefers_single(&call) {
+            if batch_op == Some(BatchOp::Acquire) {
+                // An earlier request may be waiting for the lock, and a batch cannot replace it.
+                batch_op = None;
+            } else if let Ok(single) = self.singles.try_acquire() {
+                (batch_op, permit) = (None, Some(single));
+            }
+        }
+        if let Some(op) = batch_op {
             if let Err(error) = transport.resolve(&self.endpoint).await {
                 return Ok(Err(error));
             }
@@ -121,16 +136,12 @@ impl Batcher {
             timeout = until.left();
         }
         let outcome = transport.send(&self.endpoint, &call, timeout).await;
-        drop(slot);
+        drop((slot, permit));
         outcome
     }
 
-    fn takes(&self, op: BatchOp, call: &Call, pinned: Option<&Arc<Pinned>>) -> bool {
-        (op != BatchOp::Acquire || pinned.is_some())
-            && !call.is_hedge
-            && (call.body.as_ref()).is_some_and(|body| body.len() <= CALL_BYTES_MAX)
-            && !call.operation.as_ref().is_some_and(|it| it.is_queued())
-            && (self.paused_until.lock()).is_none_or(|until| until <= Moment::now())
+    fn prefers_single(&self, call: &Call) -> bool {
+        call.is_hedge || (self.paused_until.lock()).is_some_and(|until| Moment::now() < until)
     }
 
     fn lane(&self, op: BatchOp) -> &Arc<Lane<Entry>> {
@@ -190,6 +201,12 @@ impl Batcher {
             let _ = request.await;
         }
     }
+}
+
+fn can_batch(op: BatchOp, call: &Call, pinned: Option<&Arc<Pinned>>) -> bool {
+    (op != BatchOp::Acquire || pinned.is_some())
+        && (call.body.as_ref()).is_some_and(|body| body.len() <= CALL_BYTES_MAX)
+        && !call.operation.as_ref().is_some_and(|it| it.is_queued())
 }
 
 #[derive(Default)]

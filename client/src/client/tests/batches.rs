@@ -134,6 +134,21 @@ async fn stalled_requests_do_not_hold_back_later_calls() {
 }
 
 #[tokio::test]
+async fn hundreds_of_hedged_extends_share_requests() {
+    let first = Node::computing(async |_| pending().await).await;
+    let second = Node::computing(async |_| pending().await).await;
+    let client = client(&[&first, &second]);
+    let extend = |key: u32| {
+        let client = client.clone();
+        async move { client.extend(&key.to_string(), "u", 1).await }
+    };
+    let _calls: JoinSet<_> = (0..300).map(extend).collect();
+    until(|| second.operations().len() >= 300).await;
+    let requests = second.seen().len();
+    assert!(requests < 200, "{requests}");
+}
+
+#[tokio::test]
 async fn an_operation_fails_alone() {
     let decide = |operation: &Value| match operation["body"]["key"].as_str() {
         Some("free") => (404, r#"{"code":"lock_not_found"}"#.to_owned()),
