@@ -26,7 +26,7 @@ use self::target::Target;
 use self::worker::{Benchmark, Once, Worker};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::output;
+use crate::cli::{output, plural};
 
 /// Grace period for requests in flight at the end of the run, after which they are cancelled.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
@@ -69,11 +69,21 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "raw")]
     idempotency_key: bool,
     /// Also write an SVG chart of throughput over time and latency percentiles
-    #[arg(long, value_name = "FILE.svg")]
+    #[arg(long, value_name = "FILE.svg", value_parser = parse_plot)]
     plot: Option<PathBuf>,
     /// Print JSON, with times in microseconds, and show no progress
     #[arg(long)]
     json: bool,
+}
+
+fn parse_plot(text: &str) -> Result<PathBuf, &'static str> {
+    let path = PathBuf::from(text);
+    match path.extension() {
+        Some(ending) if !ending.eq_ignore_ascii_case("svg") => {
+            Err("the chart is an SVG file: use a name that ends in .svg")
+        }
+        _ => Ok(path),
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -160,11 +170,10 @@ fn no_success(why: Option<&str>) -> Failure {
 fn some_failed(failed: u64, why: Option<&str>) -> Failure {
     let why = why.unwrap_or_default();
     let (code, hint) = advice(why);
-    Failure::new(format!(
-        "{failed} requests failed; most frequent error: {why}"
-    ))
-    .hint(hint)
-    .code(code)
+    let failed = plural::count(failed, "request");
+    Failure::new(format!("{failed} failed; most frequent error: {why}"))
+        .hint(hint)
+        .code(code)
 }
 
 fn advice(why: &str) -> (u8, &'static str) {

@@ -63,12 +63,16 @@ enum Command {
     Healthcheck(healthcheck::Args),
     Completions(cli::manual::Completions),
     Man(cli::manual::Man),
+    /// Print the version
+    #[command(hide = true)]
+    Version,
 }
 
 fn main() -> ExitCode {
     abort_on_panic();
-    let mut definition = Cli::command();
-    let matches = definition.get_matches_mut();
+    let mut definition = cli::usage::with_aliases(Cli::command());
+    let words: Vec<_> = std::env::args_os().collect();
+    let matches = cli::usage::parse(&mut definition, &words).unwrap_or_else(|error| error.exit());
     if let Err(failure) = cli::variables::check(&definition, &matches) {
         return failure.report();
     }
@@ -95,6 +99,9 @@ fn main() -> ExitCode {
         Command::Healthcheck(args) => healthcheck::run(&args),
         Command::Completions(args) => cli::manual::completions(&args, Cli::command()),
         Command::Man(args) => cli::manual::man(&args, Cli::command()),
+        Command::Version => {
+            cli::output::write(&definition.render_version()).map(|()| ExitCode::SUCCESS)
+        }
     };
     cli::known_cluster::save();
     outcome.unwrap_or_else(|failure| failure.report())
@@ -113,6 +120,54 @@ fn abort_on_panic() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns the name of the subcommand, or the error message.
+    fn parse(line: &str) -> Result<String, String> {
+        let words = ["evermind"].into_iter().chain(line.split(' '));
+        let words: Vec<_> = words.map(Into::into).collect();
+        let matches = cli::usage::parse(&mut cli::usage::with_aliases(Cli::command()), &words);
+        let matches = matches.map_err(|error| error.to_string())?;
+        Cli::from_arg_matches(&matches).map_err(|error| error.to_string())?;
+        Ok(matches.subcommand_name().unwrap_or_default().to_owned())
+    }
+
+    #[test]
+    fn the_commands_of_other_tools_are_accepted() {
+        for (line, name) in [
+            ("status --json", "cluster"),
+            ("cluster status --json", "cluster"),
+            ("version", "version"),
+            ("lock ls", "lock"),
+            ("licenses ls", "licences"),
+        ] {
+            assert_eq!(parse(line).as_deref(), Ok(name), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_word_gets_one_tip_that_applies() {
+        for (line, tip) in [
+            ("lock acquire k --ttl 5s", "--lease TIME"),
+            ("lock run k --timeout=5s -- true", "--wait TIME"),
+            ("lock run -n k -- true", "--wait 0"),
+            ("lock run k --session x -- true", "evermind session run"),
+            ("lock run k ls -l", "come last, after '--'"),
+            ("lock run k --leas 5s -- true", "exists: '--lease'"),
+            ("elect k --ttl 5s -- true", "--lease TIME"),
+            ("session open --lease 5s", "--ttl TIME"),
+            ("ls", "evermind lock list"),
+        ] {
+            let message = parse(line).expect_err(line);
+            assert!(message.contains(tip), "{line}: {message}");
+            assert_eq!(message.matches("tip:").count(), 1, "{line}: {message}");
+        }
+    }
+
+    #[test]
+    fn a_chart_is_not_written_under_the_name_of_another_format() {
+        assert!(parse("bench --plot run.svg").is_ok());
+        assert!(parse("bench --plot run.png").is_err_and(|message| message.contains("SVG")));
+    }
 
     #[test]
     fn serve_accepts_the_variables_of_every_subcommand() {

@@ -37,6 +37,12 @@ pub(crate) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
+    status: Status,
+}
+
+#[derive(Debug, clap::Args)]
+struct Status {
+    #[command(flatten)]
     connection: StatusConnection,
     /// Print the nodes' responses as JSON
     #[arg(long)]
@@ -45,6 +51,8 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Show the members and the health of the cluster (the default)
+    Status(Status),
     Bootstrap(bootstrap::Args),
     #[command(flatten)]
     Members(members::Command),
@@ -57,7 +65,8 @@ enum Command {
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
-        None => status::run(&args.connection, args.json),
+        None => status::run(&args.status.connection, args.status.json),
+        Some(Command::Status(args)) => status::run(&args.connection, args.json),
         Some(Command::Bootstrap(args)) => bootstrap::run(args),
         Some(Command::OkToStop(args)) => ok_to_stop::run(args),
         Some(Command::Token(args)) => token::run(args),

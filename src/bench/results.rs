@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::cpu;
 use super::plot::Picture;
 use super::timeline::Timeline;
-use crate::cli::table;
+use crate::cli::{plural, table};
 
 /// The highest recorded latency, one minute. Longer latencies are clamped.
 const MICROS_MAX: u64 = 60_000_000;
@@ -181,11 +181,12 @@ impl Results {
     }
 
     pub(super) fn text(&self, workload: &str, clients: u32) -> String {
+        let clients = plural::count(clients, "client");
         let mut text = format!(
-            "{workload}, {clients} clients, {:.1} s: {} cycles, {:.0} cycles/s\n\
+            "{workload}, {clients}, {:.1} s: {}, {:.0} cycles/s\n\
              longest pause between responses: {:.1} ms\n",
             self.elapsed.as_secs_f64(),
-            self.cycles.len(),
+            plural::count(self.cycles.len(), "cycle"),
             self.per_second(),
             self.longest_pause.as_secs_f64() * 1e3
         );
@@ -215,8 +216,9 @@ impl Results {
     }
 
     pub(super) fn plot(&self, workload: &str, clients: u32) -> Result<String, Failure> {
+        let clients = plural::count(clients, "client");
         let picture = Picture {
-            title: &format!("evermind bench: {workload}, {clients} clients"),
+            title: &format!("evermind bench: {workload}, {clients}"),
             rates: &self.timeline.rates(self.elapsed),
             latencies: &self.rows(),
         };

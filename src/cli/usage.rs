@@ -1,0 +1,90 @@
+//! Parses the command line, with aliases and tips for the names that other tools use.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgMatches, Command, Error};
+
+/// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
+const TIPS: [(&[&str], &str, &str); 5] = [
+    (
+        &["--ttl", "--expire"],
+        "lease",
+        "use '--lease TIME' for the time after which the lock expires",
+    ),
+    (
+        &["--timeout", "-w"],
+        "wait",
+        "use '--wait TIME' for the maximum time to wait for the lock",
+    ),
+    (
+        &["-n", "--nonblock", "--no-wait"],
+        "wait",
+        "use '--wait 0' to fail immediately if the lock is held",
+    ),
+    (
+        &["--lease"],
+        "ttl",
+        "use '--ttl TIME' for the time after which the session expires",
+    ),
+    (
+        &["--session"],
+        "min-hold",
+        "use 'evermind session run -- SCRIPT', and 'evermind lock acquire' in the script",
+    ),
+];
+
+/// Adds hidden aliases to `command` and its subcommands.
+pub(crate) fn with_aliases(command: Command) -> Command {
+    let command = match command.get_name() {
+        "list" => command.alias("ls"),
+        "licences" => command.alias("licenses"),
+        "cluster" => command.alias("status"),
+        _ => command,
+    };
+    command.mut_subcommands(with_aliases)
+}
+
+/// Parses `words`, which start with the name of the program.
+pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches, Error> {
+    let mut error = match cli.try_get_matches_from_mut(words) {
+        Ok(matches) => return Ok(matches),
+        Err(error) => error,
+    };
+    let (mut command, mut rest) = (&*cli, words.iter().skip(1));
+    while let Some(subcommand) = rest.next().and_then(|word| command.find_subcommand(word)) {
+        command = subcommand;
+    }
+    if let Some(tip) = tip(command, &error) {
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
+    } else if error.get(ContextKind::SuggestedArg).is_some() {
+        // The word is a mistyped flag, so omit the tip to pass it as a value.
+        error.remove(ContextKind::Suggested);
+    }
+    Err(error)
+}
+
+fn tip(command: &Command, error: &Error) -> Option<&'static str> {
+    if let Some(word) = error.get(ContextKind::InvalidSubcommand) {
+        let is_list = matches!(word.to_string().as_str(), "ls" | "list" | "locks");
+        let has_locks = command.find_subcommand("lock").is_some();
+        return (is_list && has_locks).then_some("'evermind lock list' lists the held locks");
+    }
+    if error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let word = error.get(ContextKind::InvalidArg)?.to_string();
+    let has = |flag| (command.get_arguments()).any(|argument| argument.get_long() == Some(flag));
+    let mut tips = TIPS.into_iter();
+    if let Some((_, _, tip)) = tips.find(|(words, flag, _)| words.contains(&&*word) && has(*flag)) {
+        return Some(tip);
+    }
+    let runs_command = command.get_arguments().any(Arg::is_last_set);
+    (runs_command && error.get(ContextKind::SuggestedArg).is_none())
+        .then_some("the command to run and its arguments come last, after '--'")
+}
