@@ -39,11 +39,12 @@ pub(crate) struct Args {
         conflicts_with = "key"
     )]
     prefix: String,
-    /// Replay the recent acquires of KEY with other settings, such as `lease=3000,window=20000`
+    /// Replay the recent acquires of KEY with other settings, such as `lease=3s,window=20s`
     ///
-    /// `lease` and `window` (maximum wait) are in ms, `retries` is the number of retries within the
-    /// window, and `fifo` is true or false. With `window`, `retries` defaults to the minimum needed
-    /// to wait that long. The replay grants locks by the same rules as the server.
+    /// `lease` and `window` (maximum wait) are times; a number without a unit is in ms. `retries`
+    /// is the number of retries within the window, and `fifo` is true or false. With `window`,
+    /// `retries` defaults to the minimum needed to wait that long. The replay grants locks by the
+    /// same rules as the server.
     #[arg(long, value_name = "SETTINGS", requires = "key")]
     what_if: Option<Changes>,
     /// Show only the advice for this goal [default: all advice]

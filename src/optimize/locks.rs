@@ -5,6 +5,7 @@ use evermind_client::{Client, KeyStatistics, LockAdvice, LockStatistics, Times};
 use evermind_process::exit::Failure;
 
 use super::ask_all;
+use crate::cli::plural::count;
 use crate::cli::{duration, table};
 
 /// Maximum number of locks in the table. The rest are only counted.
@@ -38,8 +39,8 @@ pub(super) fn table(statistics: &LockStatistics) -> String {
         .filter(|lock| !lock.advice.is_empty());
     let advised: Vec<_> = advised.collect();
     if advised.is_empty() {
-        let count = statistics.keys.len();
-        return format!("No advice for the {count} most used locks in the last {since}.\n");
+        let locks = count(statistics.keys.len(), "most used lock");
+        return format!("No advice for the {locks} in the last {since}.\n");
     }
     let rows = advised.iter().take(ROWS_MAX).flat_map(|lock| rows(lock));
     let table = table::render(
@@ -55,7 +56,7 @@ pub(super) fn table(statistics: &LockStatistics) -> String {
     );
     let more = advised.len().saturating_sub(ROWS_MAX);
     let more = if more > 0 {
-        format!("{more} more locks: see --json.\n")
+        format!("{}: see --json.\n", count(more, "more lock"))
     } else {
         String::new()
     };
@@ -116,17 +117,23 @@ pub(super) fn describe(lock: &KeyStatistics, since_ms: u64) -> String {
             &rows,
         )
     };
+    // A client that works beyond its lease needs a longer one, so its whole work is measured.
+    let late = if lock.expired_at_work > 0 {
+        "`held` can exceed the lease: it lasts until the holder's release or extend, even if the lease had expired.\n"
+    } else {
+        ""
+    };
     format!(
-        "{} in the last {}: {} acquires, of which {} waited and {} did not get the lock. Held for {} % of the time, with up to \
-         {} clients waiting. {} leases expired, {} of them while the holder was still working.\n\n{times}\n{advice}",
+        "{} in the last {}: {}, of which {} waited and {} did not get the lock. Held for {} % of the time, with up to \
+         {} waiting. {} expired, {} while the holder was still working.\n\n{times}{late}\n{advice}",
         lock.key,
         duration::show(since_ms),
-        lock.acquires,
+        count(lock.acquires, "acquire"),
         lock.waited,
         u64::from(lock.refused) + u64::from(lock.refused_at_once),
         lock.busy,
-        lock.longest_queue,
-        lock.expired,
+        count(lock.longest_queue, "client"),
+        count(lock.expired, "lease"),
         lock.expired_at_work,
     )
 }
@@ -163,8 +170,17 @@ mod tests {
         for part in ["28m00s", "5000 acquires", "400ms", "?", "because"] {
             assert!(text.contains(part), "{part}: {text}");
         }
+        assert!(!text.contains("can exceed the lease"), "{text}");
+        (
+            statistics.keys[0].expired,
+            statistics.keys[0].expired_at_work,
+        ) = (1, 1);
+        let text = describe(&statistics.keys[0], statistics.since_ms);
+        for part in ["1 lease expired", "can exceed the lease"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
         statistics.keys[0].advice.clear();
-        assert!(table(&statistics).starts_with("No advice for the 1 most used locks"));
+        assert!(table(&statistics).starts_with("No advice for the 1 most used lock "));
         assert!(one(&statistics, "jobs").is_err());
     }
 }

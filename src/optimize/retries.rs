@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use evermind_client::{RetryCost, RetryCosts};
 use serde::Serialize;
 
-use crate::cli::{duration, table};
+use crate::cli::{duration, plural, table};
 
 /// Retry settings are recommended only after this many acquires have had to wait for a lock.
 const WAITS_MIN: u64 = 200;
@@ -60,8 +60,9 @@ pub(super) fn text(all: &[Advice], since_ms: u64) -> String {
         } else {
             "other settings would save little quota".to_owned()
         };
+        let waits = plural::count(waits, "request");
         return format!(
-            "No advice on retries: {waits} requests have waited for a lock in the last {since}, and {why}.\n"
+            "No advice on retries: {waits} waited for a lock in the last {since}, and {why}.\n"
         );
     }
     let row = |advice: &&Advice| {
@@ -145,5 +146,6 @@ mod tests {
         let small = add_up(&[node(1_000, 2_100, 2_000)]);
         assert!(text(&small, 60_000).contains("save little"), "{small:?}");
         assert!(text(&[], 60_000).contains("0 requests"));
+        assert!(text(&add_up(&[node(1, 2, 2)]), 60_000).contains("1 request waited"));
     }
 }

@@ -1,6 +1,7 @@
 //! Replays the recent acquires of a lock with other settings.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use evermind_advice::replay::{ARRIVALS_MIN, Replay, jobs, run};
 use evermind_advice::{Arrival, ArrivalEnd};
@@ -12,7 +13,7 @@ use evermind_process::exit::Failure;
 use serde_json::{Value, json};
 
 use super::{ask_all, locks};
-use crate::cli::table;
+use crate::cli::{duration, plural, table};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Changes {
@@ -29,16 +30,24 @@ impl FromStr for Changes {
         let mut changes = Self::default();
         for part in text.split(',') {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let number = |min, max: u64| match value.parse::<u32>() {
-                Ok(number) if number >= min && u64::from(number) <= max => Ok(Some(number)),
-                _ => Err(format!(
-                    "{name} must be a whole number from {min} to {max}; times are in ms"
-                )),
+            let time = |min, max| {
+                let with_unit = humantime::parse_duration(value).map(duration::as_ms);
+                let ms = with_unit.ok().or_else(|| value.parse().ok());
+                let ms = ms.filter(|ms| (min..=max).contains(ms));
+                ms.and_then(|ms| u32::try_from(ms).ok()).ok_or_else(|| {
+                    let max = humantime::format_duration(Duration::from_millis(max));
+                    format!("{name} must be a time from {min}ms to {max}, for example 3s")
+                })
             };
             match name {
-                "lease" => changes.lease_ms = number(1, LEASE_MS_MAX)?,
-                "window" => changes.window_ms = number(0, WINDOW_MS_MAX)?,
-                "retries" => changes.retries = number(0, RETRY_ATTEMPTS_MAX.into())?,
+                "lease" => changes.lease_ms = Some(time(1, LEASE_MS_MAX)?),
+                "window" => changes.window_ms = Some(time(0, WINDOW_MS_MAX)?),
+                "retries" => {
+                    let retries = value.parse().ok().filter(|n| *n <= RETRY_ATTEMPTS_MAX);
+                    changes.retries = Some(retries.ok_or_else(|| {
+                        format!("retries must be a whole number from 0 to {RETRY_ATTEMPTS_MAX}")
+                    })?);
+                }
                 "fifo" => {
                     let fifo = value.parse().map_err(|_| "fifo must be true or false")?;
                     changes.fifo = Some(fifo);
@@ -112,8 +121,8 @@ pub(super) async fn compare(
     let arrivals: Vec<_> = arrivals.collect();
     if arrivals.len() < ARRIVALS_MIN {
         return Err(Failure::new(format!(
-            "only {} acquires of {key:?} were recorded, but a replay needs {ARRIVALS_MIN}",
-            arrivals.len()
+            "the nodes have recorded only {} of {key:?}, but a replay needs {ARRIVALS_MIN}",
+            plural::count(arrivals.len(), "acquire")
         ))
         .hint("nodes record the last 4,096 acquires of the 64 most contended locks"));
     }
@@ -192,6 +201,7 @@ mod tests {
                 ..now
             }
         );
+        assert_eq!(then("lease=3s,window=1m"), then("lease=3000,window=60000"));
         let longer = then("window=70000,fifo=false");
         assert_eq!(
             (longer.window_ms, longer.retry_attempts, longer.fifo),
@@ -202,7 +212,8 @@ mod tests {
             "",
             "lease",
             "lease=0",
-            "lease=3s",
+            "lease=25h",
+            "retries=3s",
             "window=600001",
             "size=1",
             "fifo=1",
