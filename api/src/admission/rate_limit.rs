@@ -71,7 +71,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
             _ => "per address",
         };
         let detail = format!(
-            "rate limit exceeded: {} requests per second {subject}",
+            "rate limit exceeded: {}/s {subject}",
             self.per_second
         );
         Err(

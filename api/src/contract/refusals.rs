@@ -173,7 +173,7 @@ const WOULD_DEADLOCK: &str = "this uuid holds the lock in shared mode: release i
 
 fn other_limit(limit: u32) -> Problem {
     let detail = format!(
-        "the semaphore's current limit is {limit} permits: set `limit` to {limit}, and `permits` to at most {limit}"
+        "the semaphore's current limit is {limit}: set `limit` to {limit}, and `permits` to at most {limit}"
     );
     Problem::new(Code::LimitMismatch, detail).facts(Facts {
         limit: Some(limit),

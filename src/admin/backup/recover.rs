@@ -9,7 +9,7 @@ use evermind_storage::restore::OldState;
 use super::restore::{in_place, read_only};
 use super::summary::date;
 use super::terms::Terms;
-use crate::cli::output;
+use crate::cli::{output, plural};
 
 /// Create a new cluster from a surviving node after permanent loss of quorum
 ///
@@ -76,10 +76,10 @@ fn compare(one: &Path, other: &Path) -> Result<ExitCode, Failure> {
 
 fn describe(state: &OldState) -> String {
     format!(
-        "log up to index {}, term {}; {} locks held; last change on {}",
+        "log up to index {}, term {}; {} held; last change on {}",
         state.last.index,
         state.last.term,
-        state.table.held_locks(),
+        plural::count(state.table.held_locks(), "lock"),
         date(state.table.wall_ms()),
     )
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{damaged, open};
 use crate::cli::duration::show;
-use crate::cli::output;
+use crate::cli::{output, plural};
 
 pub(super) struct Summary {
     pub(super) json: serde_json::Value,
@@ -54,9 +54,10 @@ impl Summary {
             text: format!(
                 "file                {} ({bytes} bytes)\n\
                  created             {made}, by version {version}\n\
-                 cluster             {cluster} (cluster version {level}, {members} nodes)\n\
+                 cluster             {cluster} (cluster version {level}, {})\n\
                  log                 up to index {index}, term {term}\n",
                 path.display(),
+                plural::count(members, "node"),
             ),
         }
     }
@@ -76,9 +77,10 @@ impl Summary {
         let text = format!(
             "{text}\
              locks held          {leases}\n\
-             licences            {licences}, with {keys} API keys\n\
+             licences            {licences}, with {}\n\
              next fencing token  {next_token}\n\
              longest lease       {} in the day before the backup\n",
+            plural::count(keys, "API key"),
             show(longest_ms),
         );
         Ok(Self { json, text })
