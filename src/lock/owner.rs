@@ -3,17 +3,27 @@
 /// Returns the owner label for process `pid`, or `None` if the server would reject the label.
 pub(crate) fn of(pid: u32) -> Option<String> {
     let host = rustix::system::uname();
-    let user = std::env::var("USER").ok();
+    let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
+    // Containers and some schedulers do not set the variable.
+    let user = user.or_else(|| {
+        let passwd = std::fs::read_to_string("/etc/passwd").ok()?;
+        name_in(&passwd, rustix::process::getuid().as_raw()).map(str::to_owned)
+    });
     owner(user.as_deref(), &host.nodename().to_string_lossy(), pid)
 }
 
+/// Returns the name of the user `uid` in the contents of `/etc/passwd`.
+fn name_in(passwd: &str, uid: u32) -> Option<&str> {
+    passwd.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        (fields.nth(1)?.parse() == Ok(uid)).then_some(name)
+    })
+}
+
 fn owner(user: Option<&str>, host: &str, pid: u32) -> Option<String> {
-    let user = user.filter(|user| !user.is_empty());
-    let user = user.map_or_else(
-        || rustix::process::getuid().as_raw().to_string(),
-        str::to_owned,
-    );
-    let text = format!("{user}@{host}:{pid}");
+    let user = user.map_or_else(String::new, |user| format!("{user}@"));
+    let text = format!("{user}{host}:{pid}");
     let fits = text.len() <= evermind_lock::limits::OWNER_BYTES_MAX;
     (fits && !text.chars().any(char::is_control)).then_some(text)
 }
@@ -27,6 +37,13 @@ mod tests {
         assert_eq!(owner(Some("ann"), "desk", 7), Some("ann@desk:7".to_owned()));
         assert_eq!(owner(Some("ann"), &"x".repeat(200), 7), None);
         assert_eq!(owner(Some("a\nb"), "desk", 7), None);
-        assert!(owner(None, "desk", 7).is_some_and(|text| text.ends_with("@desk:7")));
+    }
+
+    #[test]
+    fn a_user_is_named_or_omitted() {
+        let passwd = "# users\nroot:x:0:0::/root:/bin/sh\nann:x:1000:7::/home/ann:/bin/sh\n";
+        let names = [0, 1000, 7].map(|uid| name_in(passwd, uid));
+        assert_eq!(names, [Some("root"), Some("ann"), None]);
+        assert_eq!(owner(None, "desk", 7), Some("desk:7".to_owned()));
     }
 }
