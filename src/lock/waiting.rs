@@ -118,7 +118,7 @@ fn held_by(lock: &LockInfo) -> String {
 
 /// Returns the position of the only waiter with this owner label among the first 100, from 1.
 async fn position(client: &Client, lock: &LockInfo, owner: Option<&str>) -> Option<usize> {
-    let owner = owner.filter(|_| lock.waiting > 1)?;
+    let owner = owner.filter(|_| lock.waiting > 0)?;
     let lock = LockOf {
         identity: None,
         key: &lock.key,

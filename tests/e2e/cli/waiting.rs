@@ -44,6 +44,9 @@ fn a_waiting_command_names_the_holder_and_its_position() {
     let node = Node::new(|path, _| {
         let waiter = |owner| json!({ "ticket": 1, "waited": 1, "fifo": false, "connected": true, "owner": owner });
         let body = match path {
+            "/v1/locks?key=one" => json!({ "key": "one", "fencingToken": 4, "expiresIn": 9_000,
+                "waiting": 1, "fifo": false }),
+            "/v1/waiters?key=one" => json!({ "waiters": [waiter("cy")], "cursor": null }),
             "/v1/locks?key=k" => json!({ "key": "k", "fencingToken": 4, "expiresIn": 9_000,
                 "waiting": 2, "fifo": false, "owner": "ann" }),
             "/v1/waiters?key=k" => {
@@ -62,6 +65,8 @@ fn a_waiting_command_names_the_holder_and_its_position() {
     let expected =
         "waiting for k: it is held by ann, with fencing token 4; position 2 in the queue";
     all_say(&node.url, &commands, expected);
+    let alone = ["elect one --value cy -- true"];
+    all_say(&node.url, &alone, "position 1 in the queue");
 }
 
 #[test]
