@@ -31,6 +31,16 @@ test("the client's owner is the default, except in a session", async () => {
   expect(sent('/v1/sessions')).toMatchObject([{ owner: 'ann' }]);
 });
 
+test('the default wait has one retry, unless a retry option is given', async () => {
+  const { evermind, sent } = faked(healthy);
+  await evermind.withLock('a', () => 0);
+  await evermind.withLock('a', { retryAttempts: 3 }, () => 0);
+  expect(sent('/lock/acquire').map(({ retryAttempts, retryDelay }) => [retryAttempts, retryDelay])).toEqual([
+    [1, 5_000],
+    [3, undefined],
+  ]);
+});
+
 test('a refusal has the key of the lock that is held', async () => {
   const refusal = { status: 423, code: 'lock_held', message: 'held' };
   const { evermind } = faked(

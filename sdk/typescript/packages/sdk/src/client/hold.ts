@@ -1,4 +1,4 @@
-import { invalid } from '../checked.js';
+import { invalid, text } from '../checked.js';
 import type { AcquireResponse, Keys, LockOptions, LockTerms } from '../contract.js';
 import type { Grant, HeldLock, Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
@@ -8,8 +8,8 @@ import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
 import { refuseReentry, under } from './nested.js';
 
-/** The longest uuid that the server allows, in characters. */
-const UUID_MAX = 128;
+/** The server allows 128 characters, of which the unique suffix takes 37. */
+const OWN_UUID_MAX = 91;
 
 /** A function that runs while a lock is held. It must stop when the lock's `signal` is aborted. */
 export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
@@ -33,6 +33,11 @@ export async function take<L extends Grant>(
   const isKeys = typeof target === 'string' || Array.isArray(target);
   const { signal, wait, adopt, ...fields } = (isKeys ? options : (target as LockTerms)) ?? {};
   const body: AcquireBody = fields;
+  // As long as the API's default wait, but with fewer retries to charge to the quota.
+  if ((wait ?? body.retryAttempts ?? body.retryDelay ?? body.retryJitter) == null) {
+    body.retryAttempts = 1;
+    body.retryDelay = 5_000;
+  }
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
@@ -117,12 +122,9 @@ function reserve(core: Core, { key, keys, uuid }: AcquireBody): string {
 /** Returns a unique uuid that starts with the caller's uuid. */
 function unique(own: unknown): string {
   if (own == null) return uuid();
-  if (typeof own !== 'string') throw invalid('uuid must be a string');
-  const whole = `${own}.${uuid()}`;
-  if (own === '' || whole.length > UUID_MAX) {
-    throw invalid(
-      `uuid must have 1 to ${UUID_MAX + own.length - whole.length} characters, because a unique suffix is added`,
-    );
+  const prefix = text('uuid', own);
+  if (prefix === '' || prefix.length > OWN_UUID_MAX) {
+    throw invalid(`uuid must have 1 to ${OWN_UUID_MAX} characters, because a unique suffix is added`);
   }
-  return whole;
+  return `${prefix}.${uuid()}`;
 }
