@@ -2,6 +2,7 @@
 
 mod admin;
 pub(crate) mod elect;
+mod force;
 pub(crate) mod owner;
 pub(crate) mod run;
 mod share;
@@ -21,7 +22,7 @@ use evermind_process::say;
 use humantime::parse_duration;
 
 use self::share::ShareArgs;
-use crate::cli::client_error::to_failure;
+use crate::cli::client_error::{to_failure, to_failure_of_force};
 use crate::cli::connection::ClientArgs;
 use crate::cli::duration;
 use crate::cli::help;
@@ -103,8 +104,7 @@ enum Command {
     },
     /// List the clients waiting for a lock
     Waiters(admin::Waiters),
-    /// Force-release a lock held by another client, for example a hung one
-    Break(admin::Break),
+    Break(force::Args),
     /// Remove a waiter from a lock's queue
     Evict(admin::Evict),
     /// Change the number of permits of a semaphore, even while it is in use
@@ -141,21 +141,14 @@ struct AcquireArgs {
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
     wait: Option<Duration>,
     /// Number of retries, as in the HTTP API; an alternative to --wait
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = 10,
-        hide_default_value = true
-    )]
-    retry_attempts: u32,
+    #[arg(long, value_name = "N")]
+    retry_attempts: Option<u32>,
     /// Delay before each retry
-    #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "500ms")]
-    #[arg(hide_default_value = true)]
-    retry_delay: Duration,
+    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    retry_delay: Option<Duration>,
     /// Maximum random delay added to each retry
-    #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "0")]
-    #[arg(hide_default_value = true)]
-    retry_jitter: Duration,
+    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    retry_jitter: Option<Duration>,
     /// Grant the lock in order of arrival
     #[arg(long)]
     fifo: bool,
@@ -189,12 +182,14 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 impl AcquireArgs {
     /// Builds the acquire request. `user` is the process id to put in the default owner label.
     fn request(&self, user: u32) -> AcquireRequest {
-        let wait = match self.wait {
-            Some(window) => Wait::lasting(window),
-            None => Wait {
-                retry_attempts: self.retry_attempts,
-                retry_delay_ms: duration::as_ms(self.retry_delay),
-                retry_jitter_ms: duration::as_ms(self.retry_jitter),
+        let api = Wait::default();
+        let wait = match (self.retry_attempts, self.retry_delay, self.retry_jitter) {
+            // As long as the API's default wait, but with fewer retries to charge to the quota.
+            (None, None, None) => Wait::lasting(self.wait.unwrap_or(api.duration_max())),
+            (attempts, delay, jitter) => Wait {
+                retry_attempts: attempts.unwrap_or(api.retry_attempts),
+                retry_delay_ms: delay.map_or(api.retry_delay_ms, duration::as_ms),
+                retry_jitter_ms: jitter.map_or(api.retry_jitter_ms, duration::as_ms),
             },
         };
         let is_multi_key = self.keys.len() != 1;
@@ -219,6 +214,7 @@ impl AcquireArgs {
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
         Command::Run(args) => return single_threaded()?.block_on(run::run(args)),
+        Command::Break(args) => return force::run(args),
         Command::Watch(args) => return single_threaded()?.block_on(watch::run(args)),
         #[cfg(target_os = "linux")]
         Command::Watchdog => return run::watchdog::run(),
@@ -232,7 +228,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::List { scope, .. } => (scope.client()?, scope.json),
         Command::Show { target, .. }
         | Command::Waiters(admin::Waiters { target, .. })
-        | Command::Break(admin::Break { target, .. })
         | Command::Evict(admin::Evict { target, .. })
         | Command::Limit(admin::Limit { target, .. }) => {
             (target.scope.client()?, target.scope.json)
@@ -240,7 +235,10 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let client = client.fail_fast();
     let outcome = single_threaded()?.block_on(execute(&client, &args.command));
-    output::print(json, outcome, to_failure)
+    match args.command {
+        Command::Evict(_) | Command::Limit(_) => output::print(json, outcome, to_failure_of_force),
+        _ => output::print(json, outcome, to_failure),
+    }
 }
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
@@ -314,10 +312,9 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             (response.body, show::table(&response.value.locks))
         }
         Command::Waiters(args) => return admin::waiters(client, args).await,
-        Command::Break(args) => return admin::break_lock(client, args).await,
         Command::Evict(args) => return admin::evict(client, args).await,
         Command::Limit(args) => return admin::set_limit(client, args).await,
-        Command::Run(_) | Command::Watch(_) => {
+        Command::Run(_) | Command::Break(_) | Command::Watch(_) => {
             unreachable!("`lock::run` dispatches these subcommands earlier")
         }
         #[cfg(target_os = "linux")]
@@ -335,4 +332,35 @@ async fn acquire(client: &Client, request: &AcquireRequest) -> Result<Response<G
         client.acquire(request).await
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        lock: AcquireArgs,
+    }
+
+    #[test]
+    fn a_wait_has_the_fewest_retries_unless_they_are_given() {
+        let wait = |line: &str| Cli::parse_from(line.split(' ')).lock.request(1).wait();
+        for (line, expected) in [
+            ("acquire k", (1, 5_000)),
+            ("acquire k --wait 2h", (120, 60_000)),
+            ("acquire k --retry-attempts 3", (3, 500)),
+            ("acquire k --retry-delay 1s", (10, 1_000)),
+        ] {
+            let wait = wait(line);
+            assert_eq!(
+                (wait.retry_attempts, wait.retry_delay_ms),
+                expected,
+                "{line}"
+            );
+        }
+    }
 }

@@ -9,7 +9,7 @@ use evermind_process::say;
 use serde_json::json;
 
 use crate::cli::admin_connection::AdminToken;
-use crate::cli::client_error::to_failure;
+use crate::cli::client_error::to_failure_of_force;
 use crate::cli::connection::Connection;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -168,7 +168,7 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
         let json = json!({ "closed": names }).to_string();
         Output { json, text }
     });
-    output::print(args.scope.json, output, to_failure)
+    output::print(args.scope.json, output, to_failure_of_force)
 }
 
 /// Force-closes the selected sessions. Returns the names of those that were still open.

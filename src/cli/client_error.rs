@@ -92,6 +92,20 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     Failure::new(message).hint(hint).code(code)
 }
 
+/// Works like [`to_failure`], for a command that needs the permission `force`.
+pub(crate) fn to_failure_of_force(error: Error) -> Failure {
+    let hint = match error.code() {
+        Some(Code::Forbidden) => {
+            "use the admin token with --identity ID (`default` for a cluster's first API key, and under `evermind dev`), or an API key from `evermind keys create --allow read --allow force`"
+        }
+        Some(Code::LockNotFound) => {
+            "nothing was changed: `evermind lock list` shows the held locks"
+        }
+        _ => return to_failure(error),
+    };
+    to_failure(error).hint(hint)
+}
+
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
 

@@ -202,7 +202,7 @@ impl Connection {
         secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)
     }
 
-    pub(super) fn has_api_key_flag(&self) -> bool {
+    pub(crate) fn has_api_key_flag(&self) -> bool {
         self.api_key.is_some() || self.api_key_file.is_some()
     }
 

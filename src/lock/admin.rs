@@ -1,4 +1,4 @@
-//! `evermind lock waiters`, `break`, `evict` and `limit`: lock administration.
+//! `evermind lock waiters`, `evict` and `limit`: lock administration.
 
 use evermind_client::{Client, Error, LockOf, WaiterInfo};
 use evermind_process::exit::Failure;
@@ -42,6 +42,15 @@ impl Scope {
             None => self.connection.client(),
         }
     }
+
+    /// Returns a client with the admin token, if there is one and no flag has chosen a credential
+    /// or an identity for [`Self::client`].
+    pub(super) fn spare_operator(&self) -> Option<Client> {
+        if self.identity.is_some() || self.connection.has_api_key_flag() {
+            return None;
+        }
+        self.admin.client(&self.connection.nodes).ok()
+    }
 }
 
 impl Target {
@@ -63,19 +72,6 @@ pub(super) struct Waiters {
     /// Maximum number of waiters to list
     #[arg(long)]
     limit: Option<u32>,
-}
-
-#[derive(Debug, clap::Args)]
-pub(super) struct Break {
-    #[command(flatten)]
-    pub(super) target: Target,
-    /// Fencing token of the grant to release, as printed by `lock show`; later grants are
-    /// unaffected
-    #[arg(long, value_name = "N")]
-    token: u64,
-    /// Reason, shown to the former holder and recorded in the audit log
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
 }
 
 #[derive(Debug, clap::Args)]
@@ -123,20 +119,6 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, E
     Ok(Output {
         text: table::render(&header, &rows),
         json: response.body,
-    })
-}
-
-pub(super) async fn break_lock(client: &Client, args: &Break) -> Result<Output, Error> {
-    let release = client.force_release(args.target.lock(), args.token, &args.reason);
-    let response = progress::wait_for(client, NO_RESPONSE_YET, release).await?;
-    let owner = shown(response.value.owner.as_deref());
-    let key = &args.target.key;
-    say!(
-        "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
-    );
-    Ok(Output {
-        json: response.body,
-        text: format!("released {key}\ntoken  {}\nowner  {owner}\n", args.token),
     })
 }
 

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 
 use crate::harness::command::{Ended, Running, run};
 use crate::harness::process::evermind;
+#[cfg(target_os = "linux")]
+use crate::harness::screen::Screen;
 use crate::harness::waiter::Waiter;
 use crate::harness::{TestCluster, until};
 
@@ -64,8 +66,9 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
     assert_eq!(shown["owner"], "ann");
     let token = shown["fencingToken"].to_string();
     let breaks = ["break", "deploy", "--token", &token, "--reason", "it hangs"];
-    let refused = run(lock(&cluster, &breaks), SOON);
-    assert_eq!(refused.status.code(), Some(REFUSED), "{refused:?}");
+    let mut without_admin_token = lock(&cluster, &breaks);
+    without_admin_token.env_remove("EVERMIND_ADMIN_TOKEN");
+    run(without_admin_token, SOON).failed(REFUSED, "--identity ID (`default`");
     let as_operator = [&breaks[..], &["--identity", "default"]].concat();
     let broken = run(lock(&cluster, &as_operator), SOON);
     assert!(
@@ -78,6 +81,49 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
     let lost = hanging.end(SOON);
     assert_eq!(lost.status.code(), Some(LOST), "{lost:?}");
     assert!(lost.stderr.contains("it hangs"), "{lost:?}");
+}
+
+/// The first API key lacks the permission `force`, as under `evermind dev`.
+#[cfg(target_os = "linux")]
+#[test]
+fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    let take = || {
+        let body = json!({ "key": "k", "owner": "ann", "lease": 600_000 });
+        client.post("/lock/acquire", &body).token()
+    };
+    let is_held = || client.get("/v1/locks/k").status == 200;
+    let breaks = |flags: &[&str]| lock(&cluster, &[&["break", "k", "--reason=x"], flags].concat());
+    let token = take();
+    run(breaks(&[]), SOON).failed(2, "--yes");
+    // A flag chooses the credential.
+    run(breaks(&["--yes", "--api-key", &cluster.api_key]), SOON).failed(REFUSED, "`force`");
+
+    // The lock of another identity is not mistaken for the lock of `default`.
+    let team = cluster.licence("team", &json!({ "identity": "team" }));
+    let created = client.post("/api-key", &json!({ "licenceKey": team.key }));
+    for words in [
+        &["acquire", "k", "--lease=10m"][..],
+        &["break", "k", "--reason=x", "--token", &token.to_string()],
+    ] {
+        let mut command = lock(&cluster, words);
+        command.env("EVERMIND_API_KEY", created.text("apiKey"));
+        let expected = if words[0] == "break" { REFUSED } else { 0 };
+        assert_eq!(run(command, SOON).status.code(), Some(expected));
+    }
+
+    for (answer, is_confirmed) in [("\r", false), ("y\r", true)] {
+        assert!(is_held());
+        let screen = Screen::start(&breaks(&[]), 200, 24);
+        screen.see("[y/N]", SOON);
+        screen.see("ann has held k for ", SOON);
+        assert_eq!(screen.end(answer, SOON).unwrap().success(), is_confirmed);
+    }
+    assert!(!is_held());
+    take();
+    let status = Screen::start(&breaks(&["--yes"]), 200, 24).end("", SOON);
+    assert!(status.unwrap().success() && !is_held());
 }
 
 #[test]

@@ -79,11 +79,16 @@ impl Screen {
         );
     }
 
-    /// Types `keys`, and waits for the command to exit. Returns `None` after the timeout.
-    pub fn end(mut self, keys: &str, within: Duration) -> Option<ExitStatus> {
-        self.terminal
+    /// Types `keys`.
+    pub fn press(&self, keys: &str) {
+        (&self.terminal)
             .write_all(keys.as_bytes())
             .expect("an open terminal");
+    }
+
+    /// Types `keys`, and waits for the command to exit. Returns `None` after the timeout.
+    pub fn end(mut self, keys: &str, within: Duration) -> Option<ExitStatus> {
+        self.press(keys);
         until_or(within, || self.child.try_wait().expect("its own child"))
     }
 }

@@ -1,0 +1,177 @@
+//! `evermind lock break`: force-releases the lock of another client.
+
+use std::io::{IsTerminal as _, Write as _, stderr, stdin};
+use std::process::ExitCode;
+
+use evermind_api::BOOTSTRAP_IDENTITY;
+use evermind_client::{Client, Code, Error, ForceReleased, LockInfo, LockOf, Response};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+
+use super::admin::{Target, shown};
+use crate::cli::client_error::to_failure_of_force;
+use crate::cli::duration;
+use crate::cli::output::{self, Output};
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// Force-release a lock held by another client, for example a hung one
+///
+/// At a terminal, shows the holder and asks for confirmation. Otherwise --token or --yes is
+/// required.
+///
+/// Needs an API key with the permission `force`, or the admin token and --identity. For a lock of
+/// the identity `default`, as under `evermind dev`, an available admin token is used if the API key
+/// lacks the permission and was not given by a flag.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    target: Target,
+    /// Fencing token of the grant to release, as printed by `lock show`; later grants are
+    /// unaffected. The default is the token of the current holder
+    #[arg(long, value_name = "N")]
+    token: Option<u64>,
+    /// Reason, shown to the former holder and recorded in the audit log
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let Args { target, .. } = args;
+    let asks = !args.yes && stdin().is_terminal() && stderr().is_terminal();
+    if !asks && !args.yes && args.token.is_none() {
+        return Err(
+            Failure::usage("no --token given, and there is no terminal to confirm the holder")
+                .hint("pass the fencing token that `evermind lock show` prints, or --yes to release the current holder"),
+        );
+    }
+    let runtime = single_threaded()?;
+    let print = |outcome| output::print(target.scope.json, outcome, to_failure_of_force);
+    let token = match args.token {
+        Some(token) if !asks => token,
+        _ => {
+            // A client of its own, whose connections may time out during the question.
+            let client = target.scope.client()?.fail_fast();
+            let read = progress::wait_for(&client, NO_RESPONSE_YET, client.lock_of(target.lock()));
+            let (token, lock) = match (runtime.block_on(read), args.token) {
+                (Ok(lock), Some(token)) => (token, Some(lock.value)),
+                (Ok(lock), None) => (only_token(&lock.value)?, Some(lock.value)),
+                // An API key can have the permission `force` without `read`.
+                (Err(error), Some(token)) if is_forbidden(&error) => (token, None),
+                (Err(error), _) => return print(Err(error)),
+            };
+            if asks {
+                say!("{}", describe(&target.key, token, lock.as_ref()));
+                confirm()?;
+            }
+            token
+        }
+    };
+    let client = target.scope.client()?.fail_fast();
+    let release = progress::wait_for(&client, NO_RESPONSE_YET, release(&client, args, token));
+    print(runtime.block_on(release).map(|response| {
+        say!(
+            "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
+        );
+        let (key, owner) = (&target.key, shown(response.value.owner.as_deref()));
+        Output {
+            json: response.body,
+            text: format!("released {key}\ntoken  {token}\nowner  {owner}\n"),
+        }
+    }))
+}
+
+fn is_forbidden(error: &Error) -> bool {
+    error.code() == Some(&Code::Forbidden)
+}
+
+fn only_token(lock: &LockInfo) -> Result<u64, Failure> {
+    match lock.holder_count {
+        Some(count @ 2..) => Err(Failure::usage(format!("{} has {count} holders", lock.key))
+            .hint("choose one with --token; `evermind lock show` prints their fencing tokens")),
+        _ => Ok(lock.fencing_token),
+    }
+}
+
+/// Describes the grant with this fencing token. `lock` is `None` if it could not be read.
+fn describe(key: &str, token: u64, lock: Option<&LockInfo>) -> String {
+    let grant = lock.and_then(|lock| {
+        let holder = (lock.holders.iter()).find(|holder| holder.fencing_token == token);
+        let holder = holder.map(|holder| (&holder.owner, holder.held_for_ms));
+        let oldest = (lock.fencing_token == token).then_some((&lock.owner, lock.held_for_ms));
+        Some((holder.or(oldest)?, lock.waiting))
+    });
+    let Some(((owner, held_ms), waiting)) = grant else {
+        return format!("no holder of {key} with fencing token {token} could be read");
+    };
+    let owner = owner.as_deref().unwrap_or("an unnamed client");
+    let time = held_ms.map_or_else(String::new, |ms| format!(" for {}", duration::show(ms)));
+    format!("{owner} has held {key}{time}, with fencing token {token}; {waiting} waiting")
+}
+
+fn confirm() -> Result<(), Failure> {
+    let mut answer = String::new();
+    let asked = stderr().write_all(b"The holder is not stopped. Force-release the lock? [y/N] ");
+    let answered = asked.and_then(|()| stdin().read_line(&mut answer));
+    if answered.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(Failure::new("cancelled: the lock was not released"))
+}
+
+/// Force-releases the grant with `client`, or else with the admin token.
+async fn release(
+    client: &Client,
+    Args { target, reason, .. }: &Args,
+    token: u64,
+) -> Result<Response<ForceReleased>, Error> {
+    let refusal = match client.force_release(target.lock(), token, reason).await {
+        Err(error) if is_forbidden(&error) => error,
+        outcome => return outcome,
+    };
+    let Some(operator) = target.scope.spare_operator().map(Client::fail_fast) else {
+        return Err(refusal);
+    };
+    let own = match client.lock_of(target.lock()).await {
+        Err(error) if is_forbidden(&error) => return Err(refusal),
+        own => own?.value,
+    };
+    let lock = LockOf {
+        identity: Some(BOOTSTRAP_IDENTITY),
+        key: &target.key,
+    };
+    // Fencing tokens are unique in the cluster, so an equal token proves that both clients mean the
+    // same lock.
+    let seen = operator.lock_of(lock).await;
+    if !seen.is_ok_and(|seen| seen.value.fencing_token == own.fencing_token) {
+        return Err(refusal);
+    }
+    say!("evermind: the API key lacks the permission `force`; using the admin token");
+    operator.force_release(lock, token, reason).await
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn one_of_several_holders_must_be_chosen() {
+        let holder = |token: u64, owner| json!({ "fencingToken": token, "owner": owner, "expiresIn": 1, "heldFor": 2_000 });
+        let lock = json!({ "key": "k", "fencingToken": 4, "owner": "ann", "expiresIn": 1,
+            "waiting": 3, "fifo": false, "holderCount": 2,
+            "holders": [holder(4, "ann"), holder(6, "bob")] });
+        let lock: LockInfo = from_value(lock).unwrap();
+        assert_eq!(only_token(&lock).unwrap_err().message, "k has 2 holders");
+        assert_eq!(
+            describe("k", 6, Some(&lock)),
+            "bob has held k for 2.0s, with fencing token 6; 3 waiting"
+        );
+        assert!(describe("k", 5, Some(&lock)).starts_with("no holder"));
+    }
+}
