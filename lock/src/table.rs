@@ -10,6 +10,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 mod changes;
+mod deadlocks;
 mod invariants;
 mod listing;
 mod read;
@@ -19,6 +20,7 @@ mod snapshot;
 #[cfg(test)]
 mod snapshot_tests;
 
+pub use deadlocks::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
 pub use read::AttachmentState;
 pub use restored::Restoration;
 pub use snapshot::{Frozen, RestoreError};

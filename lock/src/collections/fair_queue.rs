@@ -1,6 +1,7 @@
 //! A deadline queue for each group, so that one group's backlog does not hide the other groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// Items of type `T` with deadlines in ms, divided into groups of type `G`. The earliest item of one
 /// group, and of all groups, is found in logarithmic time.
@@ -86,6 +87,23 @@ impl<G: Ord + Clone, T: Ord + Clone> FairQueue<G, T> {
     pub(crate) fn due(&self, group: Option<&G>, now_ms: u64) -> Option<(&G, u64, &T)> {
         let first = self.first(group);
         first.filter(|(_, deadline_ms, _)| *deadline_ms < now_ms)
+    }
+
+    /// Returns the items of a group, earliest first.
+    pub(crate) fn items(&self, group: &G) -> impl Iterator<Item = &T> + use<'_, G, T> {
+        let items = self.groups.get(group).into_iter().flatten();
+        items.map(|(_, item)| item)
+    }
+
+    /// Returns the lowest group above `after` that has items.
+    pub(crate) fn next_group(&self, after: Option<&G>) -> Option<&G> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        Some(
+            self.groups
+                .range::<G, _>((from, Bound::Unbounded))
+                .next()?
+                .0,
+        )
     }
 
     /// Returns up to `limit` groups that have a deadline before `now_ms`, earliest first.

@@ -208,6 +208,24 @@ impl Sessions {
         self.index.claims.get(&id)?.next()
     }
 
+    /// Returns a session's claims of the same kind as `from`, starting there. Each is its first lock
+    /// with its ticket or fencing token.
+    pub(crate) fn claims_from(
+        &self,
+        id: SessionId,
+        from: SessionClaim,
+    ) -> impl Iterator<Item = (&Resource, u64)> {
+        let kind = std::mem::discriminant(&from);
+        let claims = (self.index.claims.get(&id)).map(|claims| claims.all.range(from..));
+        let claims = claims.into_iter().flatten();
+        let of_kind = claims.take_while(move |claim| std::mem::discriminant(*claim) == kind);
+        of_kind.map(|claim| match claim {
+            SessionClaim::Wait(resource, number)
+            | SessionClaim::Permits(resource, number)
+            | SessionClaim::Lock(resource, number) => (resource, *number),
+        })
+    }
+
     pub(crate) fn claim_count(&self, id: SessionId) -> usize {
         let claims = self.index.claims.get(&id);
         claims.map_or(0, |claims| claims.all.len())

@@ -18,7 +18,7 @@ use crate::state::locks::waiter::{Waiter, WaitingRequest};
 impl State {
     /// Returns `true` if a queued request is still connected: its node has not failed or restarted
     /// since the request was queued.
-    fn is_connected(&self, request: &WaitingRequest) -> bool {
+    pub(crate) fn is_connected(&self, request: &WaitingRequest) -> bool {
         let record = self.node_records.get(request.operation.node);
         record.is_some_and(|record| record.generation() == request.generation)
     }

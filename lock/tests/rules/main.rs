@@ -5,6 +5,7 @@
 mod actions;
 mod backlog;
 mod bounds;
+mod deadlocks;
 mod fairness;
 mod formats;
 mod histories;

@@ -76,6 +76,15 @@ impl Lock {
         self.grants.is_in_phase(shared).then_some(shared)
     }
 
+    /// Returns `true` if the shared waiter with this ticket may overtake the earlier waiters, as
+    /// soon as the lock has room for another holder.
+    pub(crate) fn lets_reader_overtake(&self, ticket: u64) -> bool {
+        let holders = self.grants.holders();
+        holders.is_some_and(|held| held.mode() == LockMode::Shared && ticket < held.phase_below)
+            && self.queue.first_shared().is_some()
+            && self.queue.attached_before(ticket, true).is_none()
+    }
+
     /// Returns the session and fencing token of the lock's oldest holder. Returns `None` if that
     /// holder has no session, or if no connected client is waiting for the lock.
     #[inline]

@@ -140,6 +140,17 @@ impl Queue {
         Some(*self.0.as_ref()?.attached.first()?.0)
     }
 
+    /// Returns the last connected waiter, or multi-key waiter, whose ticket is below `ticket`.
+    pub(crate) fn attached_before(&self, ticket: u64, is_multi_key_only: bool) -> Option<&Waiter> {
+        let queue = self.0.as_ref()?;
+        let tickets = if is_multi_key_only {
+            &queue.multi_key
+        } else {
+            &queue.attached
+        };
+        self.at(*tickets.last_below(&ticket)?)
+    }
+
     /// The number of keys that a waiter with a connected client waits for.
     #[inline]
     pub(super) fn key_count_of(&self, ticket: u64) -> u32 {

@@ -1,0 +1,221 @@
+//! Reads the grants and waits of one identity and key prefix, within a budget.
+
+use std::cell::Cell;
+
+use super::view::{Party, PartyKind};
+use crate::claim::ClaimOptions;
+use crate::ids::SessionId;
+use crate::names::{Holder, IdentityId, Key, Resource};
+use crate::state::State;
+use crate::state::locks::grant::Grant;
+use crate::state::locks::lock::Lock;
+use crate::state::locks::waiter::Waiter;
+use crate::state::sessions::SessionClaim;
+
+/// A waiter, with one of the keys that it waits for.
+#[derive(Clone)]
+pub(super) struct Wait<'a> {
+    pub(super) key: Key,
+    pub(super) waiter: &'a Waiter,
+}
+
+impl Wait<'_> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        let set = self.waiter.keys();
+        let only = set.is_none().then_some(&self.key);
+        only.into_iter()
+            .chain(set.into_iter().flat_map(|set| set.iter()))
+    }
+}
+
+/// A view of the table whose iterators end early once the budget is used up.
+pub(super) struct Reader<'a> {
+    state: &'a State,
+    identity: &'a IdentityId,
+    prefix: &'a str,
+    /// The lowest resource that can start with the prefix.
+    first: Resource,
+    /// The remaining budget; `None` after a step was refused.
+    steps: Cell<Option<usize>>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(
+        state: &'a State,
+        identity: &'a IdentityId,
+        prefix: &'a str,
+        steps: usize,
+    ) -> Self {
+        let lowest = Resource::of_identity(identity.clone());
+        Self {
+            state,
+            identity,
+            prefix,
+            first: Key::new(prefix).map_or(lowest.clone(), |key| lowest.with_key(&key)),
+            steps: Cell::new(Some(steps)),
+        }
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.steps.get().is_none()
+    }
+
+    /// Takes `steps` from the budget. Returns `false` if it is used up.
+    fn spend(&self, steps: usize) -> bool {
+        let left = self.steps.get().and_then(|left| left.checked_sub(steps));
+        self.steps.set(left);
+        left.is_some()
+    }
+
+    pub(super) fn sees(&self, key: &Key) -> bool {
+        key.as_str().starts_with(self.prefix)
+    }
+
+    pub(super) fn lock(&self, key: &Key) -> Option<&'a Lock> {
+        self.state.locks.get(&self.first.with_key(key))
+    }
+
+    /// Returns the sessions that both hold and wait: every deadlock has one. Not charged to the
+    /// budget, so that sessions that only hold or only wait cannot hide a deadlock.
+    pub(super) fn suspects(&self) -> impl Iterator<Item = SessionId> {
+        let holds = |id: &SessionId| {
+            let mut kinds = [SessionClaim::Lock, SessionClaim::Permits].into_iter();
+            kinds.any(|kind| self.claims(*id, kind, &self.first).next().is_some())
+        };
+        let urgent = self.state.sessions.index.urgent.items(self.identity);
+        (urgent.copied().filter(|id| self.has_waits(*id))).filter(holds)
+    }
+
+    /// Returns a session's claims of one kind, from the lock `from` to the end of the prefix.
+    fn claims(
+        &self,
+        id: SessionId,
+        kind: fn(Resource, u64) -> SessionClaim,
+        from: &Resource,
+    ) -> impl Iterator<Item = (&'a Resource, u64)> {
+        let claims = self.state.sessions.claims_from(id, kind(from.clone(), 0));
+        claims.take_while(|(resource, _)| self.sees(&resource.key))
+    }
+
+    pub(super) fn has_waits(&self, id: SessionId) -> bool {
+        let mut waits = self.claims(id, SessionClaim::Wait, &self.first);
+        waits.next().is_some()
+    }
+
+    /// Returns the live waits of a session.
+    pub(super) fn waits_of(&self, id: SessionId) -> impl Iterator<Item = Wait<'a>> {
+        let claims = self.claims(id, SessionClaim::Wait, &self.first);
+        let waits = claims.filter_map(|(resource, ticket)| {
+            let waiter = self.state.locks.waiter(resource, ticket)?;
+            let key = resource.key.clone();
+            Some(Wait { key, waiter })
+        });
+        self.live(waits)
+    }
+
+    /// Returns the live waits of a lock with tickets below `ticket`, newest first.
+    pub(super) fn waits_before(
+        &self,
+        key: &Key,
+        lock: &'a Lock,
+        ticket: u64,
+        is_multi_key_only: bool,
+    ) -> impl Iterator<Item = Wait<'a>> {
+        let before = move |ticket| lock.queue.attached_before(ticket, is_multi_key_only);
+        let waiters = std::iter::successors(before(ticket), move |waiter| before(waiter.ticket));
+        self.live(waiters.map(|waiter| Wait {
+            key: key.clone(),
+            waiter,
+        }))
+    }
+
+    /// Returns the first live wait of a lock.
+    pub(super) fn first_wait(&self, key: &Key, lock: &'a Lock) -> Option<Wait<'a>> {
+        let waits = lock.queue.iter().map(|waiter| Wait {
+            key: key.clone(),
+            waiter,
+        });
+        self.live(waits).next()
+    }
+
+    /// Keeps the waits that are connected and have not ended. Each of their keys costs a step.
+    fn live(&self, waits: impl Iterator<Item = Wait<'a>>) -> impl Iterator<Item = Wait<'a>> {
+        let state = self.state;
+        let paid = waits.take_while(|wait| self.spend(wait.waiter.key_count() as usize));
+        paid.filter(move |Wait { waiter, .. }| {
+            let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
+            waiter.ends_ms() >= state.now_ms
+                && waiter.session().is_none_or(is_open)
+                && (waiter.attached.iter()).any(|request| state.is_connected(request))
+        })
+    }
+
+    /// Returns `true` if a wait can be part of a deadlock. A session that waits for a lock that it
+    /// holds is shared by several tasks, and the task that holds the lock will release it.
+    pub(super) fn counts(&self, wait: &Wait<'_>) -> bool {
+        crate::mutant!(DeadlockOfOneSession: return wait.keys().all(|key| self.sees(key)));
+        let is_own = |key| wait.waiter.session().is_some_and(|id| self.holds(id, key));
+        wait.keys().all(|key| self.sees(key) && !is_own(key))
+    }
+
+    fn holds(&self, id: SessionId, key: &Key) -> bool {
+        let Some(lock) = self.lock(key) else {
+            return false;
+        };
+        let resource = self.first.with_key(key);
+        let lead = resource.lead(lock.grants.keys());
+        let from = match lock.grants.mode() {
+            Some(mode) => SessionClaim::grant(&lead, 0, mode),
+            None => return false,
+        };
+        let first = self.state.sessions.claims_from(id, from).next();
+        first.is_some_and(|(held, _)| *held == *lead)
+    }
+
+    /// Returns the unexpired grants of a lock, each with the session that decides on its release.
+    pub(super) fn grants(
+        &self,
+        lock: &'a Lock,
+    ) -> impl Iterator<Item = (&'a Grant, Option<SessionId>)> {
+        let paid = lock.grants.iter().take_while(|_| self.spend(1));
+        let live = paid.filter(move |grant| self.state.end_ms(lock, grant) >= self.state.now_ms);
+        live.map(move |grant| {
+            let session = lock.grants.options_of(grant.fencing_token).session;
+            (grant, session.filter(|_| !grant.holder.is_released()))
+        })
+    }
+
+    pub(super) fn wait_party(&self, Wait { key, waiter }: &Wait<'_>) -> Party {
+        let age_ms = Some(self.state.now_ms.saturating_sub(waiter.joined_ms));
+        let kind = PartyKind::Wait(waiter.ticket);
+        self.party(kind, age_ms, key, &waiter.holder, waiter.options())
+    }
+
+    pub(super) fn grant_party(&self, key: &Key, lock: &Lock, grant: &Grant) -> Party {
+        let age_ms = grant.origin.map(|origin| origin.held_ms(self.state.now_ms));
+        let options = lock.grants.options_of(grant.fencing_token);
+        let kind = PartyKind::Grant(grant.fencing_token);
+        self.party(kind, age_ms, key, &grant.holder, options)
+    }
+
+    fn party(
+        &self,
+        kind: PartyKind,
+        age_ms: Option<u64>,
+        key: &Key,
+        holder: &Holder,
+        options: &ClaimOptions,
+    ) -> Party {
+        let resource = self.first.with_key(key);
+        let lead = resource.lead(options.keys.as_ref());
+        let description = self.state.descriptions.get(&lead, holder);
+        let sessions = self.state.sessions.records();
+        Party {
+            kind,
+            age_ms,
+            session: (options.session).and_then(|id| Some(sessions.get(&id)?.number)),
+            owner: description.and_then(|description| description.owner.clone()),
+            mode: options.mode,
+        }
+    }
+}
