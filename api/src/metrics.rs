@@ -1,5 +1,6 @@
 //! The Prometheus metrics served at `/metrics`.
 
+pub(crate) mod deadlocks;
 pub(crate) mod gauges;
 pub(crate) mod http;
 pub(crate) mod node;

@@ -16,7 +16,6 @@ pub(crate) mod pages;
 pub(crate) mod read;
 pub(crate) mod session_admin;
 pub(crate) mod sessions;
-pub(crate) mod statistics;
 
 use std::sync::Arc;
 
@@ -24,6 +23,7 @@ use axum::Router;
 use axum::routing::{MethodRouter, get};
 
 use self::cluster::{backup, bootstrap, names};
+use self::read::{deadlocks, statistics};
 use crate::backend::Backend;
 use crate::request::state::AppState;
 
@@ -80,6 +80,8 @@ documented_routes! {
     "/v1/locks/{key}/waiters/{ticket}" => delete(lock_admin::evict);
     "/v1/waiters" => get(lock_admin::waiters);
     "/v1/waiters/{ticket}" => delete(lock_admin::evict);
+    "/v1/blockers" => get(deadlocks::blockers);
+    "/v1/deadlocks" => get(deadlocks::list);
     "/v1/sessions" => get(session_admin::list), post(sessions::open);
     "/v1/sessions/keepalive" => post(sessions::keep_alive);
     "/v1/sessions/close" => post(sessions::close);
@@ -104,6 +106,8 @@ documented_routes! {
     "/admin/locks/{identity}/{key}/waiters/{ticket}" => delete(lock_admin::evict);
     "/admin/waiters/{identity}" => get(lock_admin::waiters);
     "/admin/waiters/{identity}/{ticket}" => delete(lock_admin::evict);
+    "/admin/blockers/{identity}" => get(deadlocks::blockers_of_any);
+    "/admin/deadlocks" => get(deadlocks::list_all);
     "/admin/sessions" => get(session_admin::list_all);
     "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);

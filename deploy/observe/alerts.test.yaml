@@ -141,6 +141,28 @@ tests:
       - eval_time: 75m
         alertname: EvermindLeasesExpire
 
+  # A deadlock lasts for 30 s, and another one from 2 min to 5 min. n2 is cut off meanwhile.
+  - interval: 15s
+    input_series:
+      - series: evermind_deadlocks{instance="n1"}
+        values: 0 1 1 0x4 1x11 0x20
+      - series: evermind_has_leader{instance="n1"}
+        values: 1x40
+      - series: evermind_deadlocks{instance="n2"}
+        values: 0x7 1x32
+      - series: evermind_has_leader{instance="n2"}
+        values: 1x9 0x30
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: EvermindDeadlock
+      - eval_time: 4m
+        alertname: EvermindDeadlock
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Sessions wait for each other's locks; deadlocks: 1"}
+      - eval_time: 7m
+        alertname: EvermindDeadlock
+
   # The clock starts at 0.
   - interval: 1m
     input_series:

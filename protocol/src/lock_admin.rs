@@ -1,4 +1,4 @@
-//! Lock administration: listing waiters, force-releasing locks and changing semaphore limits.
+//! Lock administration: waiters, deadlocks, forced releases and the limits of semaphores.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +45,107 @@ pub struct WaitersPage<S = String, M = Metadata> {
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<WaiterInfo>))]
     pub waiters: Vec<WaiterInfo<S, M>>,
     /// The `cursor` parameter for the next page. Null on the last page.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub cursor: Option<String>,
+}
+
+/// A grant (with `fencingToken`) or a waiting request (with `ticket`) in the wait-for graph.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct WaitParty {
+    /// Set for a grant: its fencing token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub fencing_token: Option<u64>,
+    /// Set for a grant: the time since the grant, in ms. Absent for a grant from before cluster
+    /// version 2.
+    #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub held_for_ms: Option<u64>,
+    /// Set for a waiting request: its sequence number, needed to evict it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub ticket: Option<u64>,
+    /// Set for a waiting request: the time spent in the queue so far, in ms.
+    #[serde(rename = "waited", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub waited_ms: Option<u64>,
+    /// The public name of the session, for example `ses_7`. Absent for a lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub session: Option<String>,
+    /// The owner label, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<String>,
+    /// The lock mode or the number of semaphore permits.
+    #[serde(flatten)]
+    pub share: Share,
+}
+
+/// An edge of the wait-for graph: `waiter` waits for the lock `key`, and `blocker` is in its way.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WaitEdge {
+    /// The lock key.
+    pub key: String,
+    /// The number of edges that lead to this edge from the start of its chain or cycle.
+    pub depth: u64,
+    /// The waiting request. Absent at depth 0 of a chain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = WaitParty))]
+    pub waiter: Option<WaitParty>,
+    /// A holder of the lock, or an earlier waiter that cannot be overtaken.
+    pub blocker: WaitParty,
+}
+
+/// Sessions that wait for each other, so that none of their waits can be granted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Deadlock {
+    /// The identity (lock namespace) of the locks. Set only for the operator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub identity: Option<String>,
+    /// One cycle of the deadlock, starting with its newest wait. Each edge's `blocker` has the
+    /// session or the ticket of the next edge's `waiter`, and the last edge leads to the first.
+    pub cycle: Vec<WaitEdge>,
+}
+
+/// The holders and waiters that block a lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Blockers {
+    /// A tree in depth-first order. Depth 0 has the lock's holders, or the multi-key request for
+    /// which the lock is reserved. The children of an edge are the waits of its `blocker`, unless
+    /// they appear earlier in the chain. Empty for a free lock.
+    pub chain: Vec<WaitEdge>,
+    /// True if edges were left out of `chain`, which has at most 100 edges, and at most 10 holders
+    /// of one lock. Holders that wait come first.
+    pub truncated: bool,
+    /// True if a request for this lock is part of a deadlock.
+    pub deadlocked: bool,
+    /// The deadlock that the lock's waiters are part of or, if `deadlocked` is false, wait behind.
+    /// Absent if there is none, or if its cycle has more than 500 edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Deadlock))]
+    pub deadlock: Option<Deadlock>,
+    /// False if the search reached its bound, and may have missed a deadlock.
+    pub complete: bool,
+}
+
+/// One page of deadlocks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct DeadlocksPage {
+    /// The deadlocks, with at most 500 edges for each identity. Can be empty before the last page.
+    pub deadlocks: Vec<Deadlock>,
+    /// The number of deadlocks that were found for this page, including those that did not fit.
+    pub count: u64,
+    /// False if a search reached its bound, and may have missed a deadlock.
+    pub complete: bool,
+    /// The `cursor` parameter for the next page. Null on the last page, and for a single identity.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub cursor: Option<String>,
 }

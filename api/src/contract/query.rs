@@ -96,6 +96,29 @@ pub(crate) struct WaitersQuery {
     pub(crate) consistency: Consistency,
 }
 
+/// The query of `GET /v1/blockers`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BlockersQuery {
+    /// Allows the parameter `key`, which [`KeyQuery`] reads.
+    #[serde(rename = "key")]
+    _key: Option<IgnoredAny>,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
+}
+
+/// The query of `GET /admin/deadlocks`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeadlocksQuery {
+    pub(crate) identity: Option<IdentityId>,
+    /// The last identity that the previous page has searched.
+    #[serde(rename = "cursor")]
+    pub(crate) after: Option<IdentityId>,
+    #[serde(default = "linearizable", deserialize_with = "consistency")]
+    pub(crate) consistency: Consistency,
+}
+
 /// The query of `GET /v1/sessions` and `GET /admin/sessions`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

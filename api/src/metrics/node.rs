@@ -13,8 +13,12 @@ use super::table::{
 use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
 
-pub(crate) fn page<B: Backend>(state: &AppState<B>) -> Page {
+pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
+    (state
+        .deadlocks
+        .write(&state.backend, &state.time_shares, &mut page))
+    .await;
     let status = state.backend.status();
     write_cluster(
         &mut page,

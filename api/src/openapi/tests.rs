@@ -15,7 +15,8 @@ use crate::contract::decode;
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{
-    AuditQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery, WaitersQuery,
+    AuditQuery, BlockersQuery, DeadlocksQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery,
+    WaitersQuery,
 };
 
 fn text() -> String {
@@ -102,6 +103,8 @@ fn queries_have_the_parameters_that_are_read() {
         ("/v1/locks/{key}", parameters::<LockQuery>()),
         ("/v1/waiters", parameters::<WaitersQuery>()),
         ("/admin/locks/{identity}", parameters::<LocksQuery>()),
+        ("/v1/blockers", parameters::<BlockersQuery>()),
+        ("/admin/deadlocks", parameters::<DeadlocksQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),
         ("/admin/sessions", parameters::<SessionsQuery>()),
         ("/admin/locks/{identity}/{key}", parameters::<LockQuery>()),

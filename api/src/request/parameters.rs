@@ -39,6 +39,8 @@ parameters! {
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
     Identity = path("identity", identity("The identity that the lock or session belongs to."));
     IdentityFilter = query("identity", identity("Only include the sessions of this identity."));
+    DeadlockFilter = query("identity", identity("Only include the deadlocks of this identity.")),
+        query("cursor", identity("The `cursor` of the previous page."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionId = path("id", text("The session id."));
     SessionIdOrName = path("id", text("The session id, or its public name such as `ses_7`."));

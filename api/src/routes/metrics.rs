@@ -53,7 +53,7 @@ pub(crate) async fn show<B: Backend>(
             connection.accept_key()?;
         }
     }
-    let mut response = Response::new(Body::from(page(&state).text()));
+    let mut response = Response::new(Body::from(page(&state).await.text()));
     response.headers_mut().insert(CONTENT_TYPE, OPEN_METRICS);
     Ok(response)
 }

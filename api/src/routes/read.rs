@@ -1,5 +1,8 @@
 //! `GET /v1/locks`, `/v1/locks/{key}`, `/v1/cluster`, `/livez`, `/readyz`.
 
+pub(crate) mod deadlocks;
+pub(crate) mod statistics;
+
 use std::sync::Arc;
 
 use axum::body::Body;

@@ -1,9 +1,14 @@
 //! `/v1/sessions`, and acquires that belong to a session.
 
+use evermind_lock::command::{
+    Acquire, Action, Claim, Description, Lifetime, SessionCommand, SessionId, SessionStep,
+};
+use evermind_lock::names::{Holder, Key, Owner};
 use evermind_lock::outcome::Refusal;
 use serde_json::{Value, json};
 
 use crate::support::fake::Answer;
+use crate::support::fixtures::ACME;
 use crate::support::script::API_KEY;
 use crate::support::server::{Server, refuse, right_headers};
 
@@ -255,5 +260,94 @@ async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
             (&session["name"], &json!(2))
         );
         assert_eq!(kept["forceReleased"], json!(shown));
+    }
+}
+
+#[tokio::test]
+async fn a_deadlock_is_shown_only_to_those_who_may_read_all_its_locks() {
+    let server = Server::upgraded().await;
+    for (number, owner) in [(1, "ann"), (2, "bob")] {
+        let step = SessionStep::Open {
+            ttl_ms: 60_000,
+            description: Description {
+                owner: Owner::new(owner).ok(),
+                metadata: None,
+            },
+            idempotency: None,
+        };
+        let (caller, id) = (ACME, SessionId([number; 16]));
+        let open = Box::new(SessionCommand { caller, id, step });
+        server.fake.apply(Action::Session(open));
+    }
+    for (number, key) in [(1, "in/a"), (2, "out"), (1, "out"), (2, "in/a")] {
+        let mut claim = Claim::exclusive(Key::new(key).unwrap(), 5_000);
+        claim.lifetime = Lifetime::Session(SessionId([number; 16]));
+        server.fake.apply(Action::Acquire(Acquire {
+            caller: ACME,
+            claim,
+            holder: Holder::new(&format!("u{number}")).unwrap(),
+            retry_attempts: 1,
+            window_ms: 60_000,
+            fifo: false,
+            idempotency: None,
+        }));
+    }
+    server.fake.advance(1_500);
+    let (all, scoped) = (
+        server.acme_key(None).await,
+        server.acme_key(Some("in/")).await,
+    );
+    let get = async |path, key| server.call("GET", path, key, None).await;
+    let ann = json!({ "fencingToken": 2, "heldFor": 1500, "session": "ses_1", "owner": "ann" });
+    let cycle = json!([
+        { "key": "in/a", "depth": 0, "blocker": ann,
+          "waiter": { "ticket": 4, "waited": 1500, "session": "ses_2", "owner": "bob" } },
+        { "key": "out", "depth": 1,
+          "waiter": { "ticket": 3, "waited": 1500, "session": "ses_1", "owner": "ann" },
+          "blocker": { "fencingToken": 3, "heldFor": 1500, "session": "ses_2", "owner": "bob" } },
+    ]);
+    let page = |deadlocks: Value| {
+        let count = deadlocks.as_array().unwrap().len();
+        json!({ "deadlocks": deadlocks, "count": count, "complete": true, "cursor": null })
+    };
+    let reads = server.fake.linearizable_reads();
+    let (list, blockers) = ("/v1/deadlocks", "/v1/blockers?key=in/a");
+    assert_eq!(
+        get(list, &all).await.json(),
+        page(json!([{ "cycle": cycle }]))
+    );
+    let found = get(blockers, &all).await.json();
+    assert_eq!(
+        (&found["deadlocked"], &found["deadlock"]["cycle"]),
+        (&json!(true), &cycle)
+    );
+    assert_eq!(server.fake.linearizable_reads(), reads + 2);
+
+    assert_eq!(get(list, API_KEY).await.json(), page(json!([])));
+    assert_eq!(get(list, &scoped).await.json(), page(json!([])));
+    assert_eq!(get("/v1/blockers?key=out", &scoped).await.status, 403);
+    let chain = json!([{ "key": "in/a", "depth": 0, "blocker": ann }]);
+    assert_eq!(
+        get(blockers, &scoped).await.json(),
+        json!({ "chain": chain, "truncated": false, "deadlocked": false, "complete": true })
+    );
+
+    let acme = json!([{ "identity": "acme", "cycle": cycle }]);
+    for (query, deadlocks) in [
+        ("", &acme),
+        ("?identity=acme", &acme),
+        ("?identity=a", &json!([])),
+        ("?cursor=acme", &json!([])),
+    ] {
+        let reply = (server.admin("GET", &format!("/admin/deadlocks{query}"), None)).await;
+        assert_eq!(reply.json(), page(deadlocks.clone()), "{query}");
+    }
+    let of_acme = "/admin/blockers/acme?key=out";
+    assert_eq!(
+        server.admin("GET", of_acme, None).await.json()["deadlock"],
+        acme[0]
+    );
+    for path in ["/admin/deadlocks", of_acme] {
+        assert_eq!(get(path, &all).await.status, 401);
     }
 }

@@ -1,6 +1,8 @@
 //! Lock administration: inspecting and force-releasing the locks of other clients.
 
-use evermind_protocol::{ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage};
+use evermind_protocol::{
+    Blockers, DeadlocksPage, ForceReleased, LimitRequest, LockInfo, SemaphoreLimit, WaitersPage,
+};
 use http::Method;
 
 use super::{Call, Client, encode, parse};
@@ -20,7 +22,7 @@ pub struct LockOf<'a> {
 }
 
 impl LockOf<'_> {
-    /// Returns the path and query for this lock in `collection`, which is `locks` or `waiters`.
+    /// Returns the path and query for this lock in `collection`, such as `locks` or `waiters`.
     /// `rest` is appended to the path. The key is in the query, because proxies rewrite paths.
     fn target(&self, collection: &str, rest: &str) -> String {
         let key = encode(self.key);
@@ -57,6 +59,33 @@ impl Client {
         self.read(path)
             .await
             .map_err(|error| error.about(&[lock.key]))
+    }
+
+    /// Returns the chain of holders that block a lock, and the deadlock that its waiters are in or
+    /// behind. A free lock has an empty chain. Fails if the credentials are rejected.
+    pub async fn blockers(&self, lock: LockOf<'_>) -> Result<Response<Blockers>, Error> {
+        let read = self.read(lock.target("blockers", "")).await;
+        read.map_err(|error| error.about(&[lock.key]))
+    }
+
+    /// Returns the deadlocks among the locks that the API key may read. Fails if the API key is
+    /// rejected.
+    pub async fn deadlocks(&self) -> Result<Response<DeadlocksPage>, Error> {
+        self.read("/v1/deadlocks".to_owned()).await
+    }
+
+    /// Returns the deadlocks of `identity`, or a page of the deadlocks of all identities. `cursor`
+    /// comes from the previous page. Fails unless this is an [admin client](Client::admin).
+    pub async fn all_deadlocks(
+        &self,
+        identity: Option<&str>,
+        cursor: Option<&str>,
+    ) -> Result<Response<DeadlocksPage>, Error> {
+        let identity = identity.map(|identity| format!("identity={}", encode(identity)));
+        let cursor = cursor.map(|cursor| format!("cursor={}", encode(cursor)));
+        let query: Vec<_> = identity.into_iter().chain(cursor).collect();
+        self.read(format!("/admin/deadlocks?{}", query.join("&")))
+            .await
     }
 
     /// Force-releases the lock if it is still held with this fencing token. The next waiter is

@@ -73,6 +73,15 @@ groups:
         annotations:
           summary: More than 1 % of leases expire instead of being released
 
+      - alert: EvermindDeadlock
+        # A node without a leader reports its last state for ever.
+        expr: max by (job) (evermind_deadlocks and evermind_has_leader == 1) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Sessions wait for each other's locks; deadlocks: {{ $value }}"
+
       - alert: EvermindCertificateExpires
         expr: evermind_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels:

@@ -10,7 +10,7 @@ use evermind_lock::key_terms::Permission;
 use evermind_lock::names::{IdentityId, Resource};
 use http::Response;
 
-use super::read::check_terms;
+use super::check_terms;
 use crate::backend::Backend;
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::lock_statistics::{
