@@ -2,6 +2,7 @@
 
 mod admin;
 pub(crate) mod elect;
+mod explain;
 mod force;
 pub(crate) mod owner;
 pub(crate) mod run;
@@ -77,9 +78,9 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Show a held lock
+    /// Show a lock's holders and queue, what the holders wait for, and any deadlock
     Show {
-        /// Allow a stale read from the node's local state
+        /// Allow a stale read from the node's local state; shows only the holders
         #[arg(long, conflicts_with = "identity")]
         stale: bool,
         #[command(flatten)]
@@ -214,6 +215,7 @@ impl AcquireArgs {
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
         Command::Run(args) => return single_threaded()?.block_on(run::run(args)),
+        Command::Show { target, stale } => return explain::run(target, *stale),
         Command::Break(args) => return force::run(args),
         Command::Watch(args) => return single_threaded()?.block_on(watch::run(args)),
         #[cfg(target_os = "linux")]
@@ -226,8 +228,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         | Command::Extend { common, .. }
         | Command::Release { common, .. } => (common.connection.client()?, common.json),
         Command::List { scope, .. } => (scope.client()?, scope.json),
-        Command::Show { target, .. }
-        | Command::Waiters(admin::Waiters { target, .. })
+        Command::Waiters(admin::Waiters { target, .. })
         | Command::Evict(admin::Evict { target, .. })
         | Command::Limit(admin::Limit { target, .. }) => {
             (target.scope.client()?, target.scope.json)
@@ -285,16 +286,6 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             });
             (response.body, format!("released {key}\n{closed}"))
         }
-        Command::Show { target, stale } => {
-            let lock = async {
-                match target.scope.identity {
-                    Some(_) => client.lock_of(target.lock()).await,
-                    None => client.show(&target.key, *stale).await,
-                }
-            };
-            let response = progress::wait_for(client, NO_RESPONSE_YET, lock).await?;
-            (response.body, show::one(&response.value))
-        }
         Command::List {
             prefix,
             cursor,
@@ -314,7 +305,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         Command::Waiters(args) => return admin::waiters(client, args).await,
         Command::Evict(args) => return admin::evict(client, args).await,
         Command::Limit(args) => return admin::set_limit(client, args).await,
-        Command::Run(_) | Command::Break(_) | Command::Watch(_) => {
+        Command::Show { .. } | Command::Run(_) | Command::Break(_) | Command::Watch(_) => {
             unreachable!("`lock::run` dispatches these subcommands earlier")
         }
         #[cfg(target_os = "linux")]

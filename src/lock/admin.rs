@@ -98,7 +98,13 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, E
     if let Some(cursor) = &response.value.cursor {
         say!("hint: there are more waiters: repeat the command with --cursor {cursor}");
     }
-    let waiters = &response.value.waiters;
+    Ok(Output {
+        text: waiters_table(&response.value.waiters),
+        json: response.body,
+    })
+}
+
+pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
     // Free locks are reserved for a multi-key waiter, so its other keys explain why it still waits.
     let has_keys = waiters.iter().any(|waiter| waiter.keys.is_some());
     let row = |waiter: &WaiterInfo| {
@@ -116,10 +122,7 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, E
     let rows: Vec<_> = waiters.iter().map(row).collect();
     let mut header = vec!["TICKET", "OWNER", "WAITED", "CONNECTED", "FIFO"];
     header.extend(has_keys.then_some("WAITS FOR"));
-    Ok(Output {
-        text: table::render(&header, &rows),
-        json: response.body,
-    })
+    table::render(&header, &rows)
 }
 
 pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Output, Error> {

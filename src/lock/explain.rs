@@ -1,0 +1,214 @@
+//! `evermind lock show`: a lock's holders, its queue, and the reason why its waiters wait.
+
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use evermind_client::{
+    Blockers, Client, Code, Deadlock, Error, LockInfo, Mode, WaitEdge, WaitParty,
+};
+use evermind_process::exit::{Failure, NOT_HELD};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+
+use super::admin::{self, Target};
+use super::show;
+use crate::cli::client_error::to_failure;
+use crate::cli::duration;
+use crate::cli::output::{self, Output};
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// Maximum waiters that are shown.
+const QUEUE_MAX: u32 = 10;
+
+pub(super) fn run(target: &Target, is_stale: bool) -> Result<ExitCode, Failure> {
+    let client = target.scope.client()?.fail_fast();
+    let read = progress::wait_for(&client, NO_RESPONSE_YET, read(&client, target, is_stale));
+    let outcome = single_threaded()?.block_on(read);
+    output::print(target.scope.json, outcome, |error| match &error {
+        Error::Refused(problem)
+            if problem.code == Code::LockNotFound && problem.reserved.is_none() =>
+        {
+            let history = command(target, "history", &target.key);
+            Failure::new(format!("the lock {:?} is free", target.key))
+                .hint(format!("`{history}` shows its recent holders, and `evermind lock list` the locks that are held"))
+                .code(NOT_HELD)
+        }
+        _ => to_failure(error),
+    })
+}
+
+async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output, Error> {
+    let lock = match target.scope.identity {
+        Some(_) => client.lock_of(target.lock()).await,
+        None => client.show(&target.key, is_stale).await,
+    };
+    let is_explained = !is_stale && !target.scope.json;
+    match lock {
+        Ok(lock) => {
+            let mut text = show::one(&lock.value) + &metadata(&lock.value);
+            if is_explained {
+                text += &explain(client, target, lock.value.waiting).await;
+            }
+            let json = lock.body;
+            Ok(Output { json, text })
+        }
+        Err(error) => {
+            if is_explained && matches!(&error, Error::Refused(p) if p.reserved.is_some()) {
+                for line in explain(client, target, 0).await.trim_start().lines() {
+                    say!("{line}");
+                }
+            }
+            Err(error)
+        }
+    }
+}
+
+/// Returns the queue, the chain and the deadlock of a lock. The holder is worth showing without
+/// them, so a failure is only a warning.
+async fn explain(client: &Client, target: &Target, waiting: u64) -> String {
+    let queue = async {
+        if waiting == 0 {
+            return Ok(String::new());
+        }
+        let page = client.waiters(target.lock(), None, Some(QUEUE_MAX)).await?;
+        let mut text = format!("\nQueue:\n{}", admin::waiters_table(&page.value.waiters));
+        if page.value.cursor.is_some() {
+            let waiters = command(target, "waiters", &target.key);
+            let _ = writeln!(text, "and more: `{waiters}`");
+        }
+        Ok(text)
+    };
+    let blockers = async {
+        match client.blockers(target.lock()).await {
+            Ok(blockers) => Ok(reasons(target, &blockers.value)),
+            // An older node.
+            Err(error) if error.code() == Some(&Code::NotFound) => Ok(String::new()),
+            Err(error) => Err(error),
+        }
+    };
+    let (queue, blockers) = tokio::join!(queue, blockers);
+    let warn = |error: Error| {
+        say!("warning: cannot explain the waits: {error}");
+        String::new()
+    };
+    queue.unwrap_or_else(warn) + &blockers.unwrap_or_else(warn)
+}
+
+fn metadata(lock: &LockInfo) -> String {
+    let json = |metadata| serde_json::to_string(metadata).unwrap_or_default();
+    if lock.holders.is_empty() {
+        let line = |metadata| format!("\nMetadata: {}\n", json(metadata));
+        return lock.metadata.as_ref().map(line).unwrap_or_default();
+    }
+    let mut text = String::new();
+    for holder in &lock.holders {
+        if let Some(metadata) = &holder.metadata {
+            let (token, gap) = (
+                holder.fencing_token,
+                if text.is_empty() { "\n" } else { "" },
+            );
+            let _ = writeln!(text, "{gap}Metadata of token {token}: {}", json(metadata));
+        }
+    }
+    text
+}
+
+fn reasons(target: &Target, blockers: &Blockers) -> String {
+    let mut text = String::new();
+    let cycle = blockers.deadlock.as_ref().map_or(&[][..], |d| &d.cycle);
+    let is_in_cycle = |edge: &WaitEdge| cycle.iter().any(|other| other.waiter == edge.waiter);
+    // A chain that only repeats the holders or the cycle adds nothing.
+    let mut waits = blockers.chain.iter().filter(|edge| edge.depth > 0);
+    if waits.any(|edge| !(blockers.deadlocked && is_in_cycle(edge))) {
+        text += "\nBlocked by:\n";
+        for edge in &blockers.chain {
+            let indent = "  ".repeat(usize::try_from(edge.depth.min(20)).unwrap_or(0) + 1);
+            let _ = writeln!(text, "{indent}{}", sentence(edge));
+        }
+        if blockers.truncated {
+            text += "  and more\n";
+        }
+    }
+    match &blockers.deadlock {
+        Some(deadlock) => text += &deadlock_text(target, deadlock, blockers.deadlocked),
+        None if blockers.deadlocked => text += "\nDEADLOCK: its cycle is too long to show\n",
+        None if !blockers.complete => text += "\nToo many waits to rule out a deadlock\n",
+        None => {}
+    }
+    text
+}
+
+fn deadlock_text(target: &Target, deadlock: &Deadlock, is_member: bool) -> String {
+    let mut text = String::from(if is_member {
+        "\nDEADLOCK: these requests wait for each other\n"
+    } else {
+        "\nDEADLOCK ahead: the queue waits behind these requests, which wait for each other\n"
+    });
+    for edge in &deadlock.cycle {
+        let _ = writeln!(text, "  {}", sentence(edge));
+    }
+    if let Some(WaitEdge { key, waiter, .. }) = deadlock.cycle.first()
+        && let Some(waiter) = waiter
+        && let Some(ticket) = waiter.ticket
+    {
+        let name = name(waiter);
+        let evict = command(target, &format!("evict --ticket {ticket}"), key);
+        let _ = writeln!(
+            text,
+            "To break it, make the acquire of {name} fail:\n  {evict}"
+        );
+    }
+    text
+}
+
+/// Describes an edge, for example "ann (ses_3) has waited 2.0s for b, held by bob (ses_4) for 9.1s".
+fn sentence(
+    WaitEdge {
+        key,
+        waiter,
+        blocker,
+        ..
+    }: &WaitEdge,
+) -> String {
+    let time = |ms: Option<u64>| ms.map(|ms| format!(" for {}", duration::show(ms)));
+    let (other, held) = (name(blocker), time(blocker.held_for_ms).unwrap_or_default());
+    match (waiter, blocker.ticket) {
+        (None, None) => format!("{other} has held {key}{held}"),
+        (None, Some(_)) => format!("{key} is reserved for {other}"),
+        (Some(waiter), ticket) => {
+            let waited = duration::show(waiter.waited_ms.unwrap_or_default());
+            let reason = match ticket {
+                Some(_) => format!("queued behind {other}"),
+                None => format!("held by {other}{held}"),
+            };
+            format!("{} has waited {waited} for {key}, {reason}", name(waiter))
+        }
+    }
+}
+
+/// Names a holder or a waiter by its owner label, or else by its number.
+fn name(party: &WaitParty) -> String {
+    let number = party.ticket.map(|ticket| format!("ticket {ticket}"));
+    let number = number.or(party.fencing_token.map(|token| format!("token {token}")));
+    let share = match (&party.share.mode, party.share.permits, party.share.limit) {
+        (Some(Mode::Shared), ..) => Some("shared".to_owned()),
+        (_, Some(permits), Some(limit)) => Some(format!("{permits} of {limit} permits")),
+        _ => None,
+    };
+    let first = party.owner.clone().or(number).unwrap_or_default();
+    let details: Vec<_> = party.session.clone().into_iter().chain(share).collect();
+    if details.is_empty() {
+        return first;
+    }
+    format!("{first} ({})", details.join(", "))
+}
+
+/// Returns a `lock` command that is safe to paste: another client has chosen the key.
+fn command(target: &Target, verb: &str, key: &str) -> String {
+    let quote = |text| shlex::try_quote(text).unwrap_or_default();
+    let identity = target.scope.identity.as_deref();
+    let identity = identity.map(|identity| format!(" --identity {}", quote(identity)));
+    let end = if key.starts_with('-') { " --" } else { "" };
+    let identity = identity.unwrap_or_default();
+    format!("evermind lock {verb}{identity}{end} {}", quote(key))
+}
