@@ -1,48 +1,43 @@
 //! `evermind top`: a live view of the cluster and its busiest locks.
 
 mod draw;
+mod fetch;
+mod keys;
+mod list;
 mod picture;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use evermind_client::{Client, Error, Watch};
+use evermind_client::Client;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
-use parking_lot::Mutex;
-use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{self, Event};
 use tokio::sync::mpsc::{Sender, channel};
-use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use self::draw::draw;
-use self::picture::Picture;
-use crate::admin::cluster::views::query_all;
+use self::fetch::{Clients, Shared};
 use crate::cli::client_error::to_failure;
 use crate::cli::status_connection::StatusConnection;
 
-const EVERY: Duration = Duration::from_secs(1);
-const LOCKS_MAX: u32 = 1_000;
+/// Maximum number of key presses that are handled before the screen is redrawn.
+const KEYS_MAX: usize = 64;
 
 /// Show a live view of the cluster and its busiest locks
 ///
-/// The admin token is enough for the nodes; the locks need an API key. Press q to quit.
+/// The admin token is enough for the nodes; the locks need an API key.
 #[derive(Debug, clap::Args)]
+#[command(after_help = keys::HELP)]
 pub(crate) struct Args {
     #[command(flatten)]
     connection: StatusConnection,
-    /// Show only locks whose names start with this prefix
+    /// Read only locks whose names start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-}
-
-struct Clients {
-    status: Client,
-    /// True if `status` has the admin token.
-    is_operator: bool,
-    /// An error if there is no API key.
-    locks: Result<Client, Failure>,
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -52,12 +47,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     let (status, is_operator) = args.connection.client_of_all()?;
     let with_key = &args.connection.with_key;
-    let watcher = with_key.client();
     let clients = Clients {
         status,
         is_operator,
         // Show an outage immediately instead of retrying.
         locks: with_key.client_of_all().map(Client::fail_fast),
+        watcher: with_key.client().ok(),
     };
     single_threaded()?.block_on(async {
         // Report an invalid API key before the screen is cleared.
@@ -66,112 +61,49 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             first.map_err(to_failure)?;
         }
         let mut terminal = ratatui::init();
-        let ended = show(args, &clients, watcher.ok(), &mut terminal).await;
+        let ended = {
+            let shared = Shared::default();
+            tokio::select! {
+                biased;
+                ended = interact(&shared, &mut terminal) => ended,
+                never = fetch::run(&clients, &args.prefix, &shared) => match never {},
+            }
+        };
         ratatui::restore();
         ended
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn show(
-    args: &Args,
-    clients: &Clients,
-    watcher: Option<Client>,
-    terminal: &mut ratatui::DefaultTerminal,
-) -> Result<(), Failure> {
-    let (keys, mut pressed) = channel(1);
-    std::thread::spawn(move || read_keys(&keys));
-    let picture = Arc::new(Mutex::new(Picture::default()));
-    if let Some(watcher) = watcher {
-        tokio::spawn(follow(watcher, args.prefix.clone(), Arc::clone(&picture)));
-    }
-    tokio::spawn(count_seconds(Arc::clone(&picture)));
-    let mut ticks = interval(EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// Redraws the screen after each key press and each response, until the user quits.
+async fn interact(shared: &Shared, terminal: &mut DefaultTerminal) -> Result<(), Failure> {
+    let (sender, mut receiver) = channel(KEYS_MAX);
+    std::thread::spawn(move || read_events(&sender));
+    let mut events = Vec::new();
     loop {
-        tokio::select! {
-            _ = pressed.recv() => return Ok(()),
-            _ = ticks.tick() => {}
-        }
-        tokio::select! {
-            _ = pressed.recv() => return Ok(()),
-            shown = renew(&picture, args, clients, terminal) => shown?,
-        }
-    }
-}
-
-/// Fetches the node status and then the held locks, redrawing the screen after each step.
-async fn renew(
-    picture: &Mutex<Picture>,
-    args: &Args,
-    clients: &Clients,
-    terminal: &mut ratatui::DefaultTerminal,
-) -> Result<(), Failure> {
-    let mut show = || {
-        let picture = picture.lock();
-        let drawn = terminal.draw(|frame| draw(frame, &picture));
+        let drawn = terminal.draw(|frame| draw(frame, &mut shared.picture.lock()));
         drawn.map_err(|error| Failure::new(format!("cannot write to the terminal: {error}")))?;
-        Ok::<_, Failure>(())
-    };
-    let nodes = query_all(&clients.status, clients.is_operator).await;
-    {
-        let mut picture = picture.lock();
-        picture.nodes = nodes;
-    }
-    let client = match &clients.locks {
-        Ok(client) => client,
-        Err(failure) => {
-            picture.lock().trouble = Some(format!("locks are not shown: {}", failure.message));
-            return show();
+        tokio::select! {
+            count = receiver.recv_many(&mut events, KEYS_MAX) => if count == 0 {
+                return Ok(());
+            },
+            () = shared.changed.notified() => {}
         }
-    };
-    show()?;
-    let before = Instant::now();
-    let page = client
-        .list(&args.prefix, None, Some(LOCKS_MAX), false)
-        .await;
-    {
-        let mut picture = picture.lock();
-        picture.trouble = page.as_ref().err().map(Error::to_string);
-        if let Ok(page) = page {
-            picture.read(page.value, before.elapsed());
+        for key in events
+            .drain(..)
+            .filter_map(|event| event.as_key_press_event())
+        {
+            if keys::press(&mut shared.picture.lock(), key).is_break() {
+                return Ok(());
+            }
+            shared.pressed.notify_one();
         }
-    }
-    show()
-}
-
-/// Adds a bucket to the grants-per-second chart every second, even if a slow node delays redraws.
-async fn count_seconds(picture: Arc<Mutex<Picture>>) {
-    let mut seconds = interval(Duration::from_secs(1));
-    loop {
-        seconds.tick().await;
-        picture.lock().begin();
     }
 }
 
-async fn follow(client: Client, prefix: String, picture: Arc<Mutex<Picture>>) {
-    loop {
-        let mut events = client.watch(Watch {
-            prefix: prefix.clone(),
-            ..Watch::default()
-        });
-        while let Ok(event) = events.next().await {
-            picture.lock().see(&event.value);
-        }
-        // The API key was refused. The screen already shows that.
-        sleep(EVERY).await;
-    }
-}
-
-/// Waits for a quit key. Ignores resize events: the next refresh handles them.
-fn read_keys(ended: &Sender<()>) {
-    while let Ok(event) = event::read() {
-        let Event::Key(key) = event else { continue };
-        let is_interrupt =
-            key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
-        if is_interrupt || matches!(key.code, KeyCode::Char('q') | KeyCode::Esc) {
-            let _ = ended.blocking_send(());
-            return;
-        }
-    }
+/// Forwards key presses and resize events, until the terminal is closed.
+fn read_events(sender: &Sender<Event>) {
+    while let Ok(event) = event::read()
+        && sender.blocking_send(event).is_ok()
+    {}
 }

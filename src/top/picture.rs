@@ -1,36 +1,32 @@
 //! The data that `top` displays.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-use evermind_client::{EventType, LockEvent, LockInfo, LocksPage};
+use evermind_client::{EventType, LockEvent, LockInfo, WaiterInfo};
 
+use super::list::{Keys, LockList, LockRow};
 use crate::admin::cluster::views::View;
 
 /// Number of samples kept for grants per second and for read latency.
 const HISTORY: usize = 240;
-/// When `top` tracks more locks than this, it forgets the locks that are no longer held.
-const SEEN_MAX: usize = 10_000;
-
-/// The last grant of a lock, and how often it was granted.
-#[derive(Debug, Clone, Copy)]
-struct Seen {
-    token: u64,
-    since: Instant,
-    grants: u64,
-}
+/// When `top` has counted the grants of more locks, it forgets the locks that are no longer held.
+const COUNTED_MAX: usize = 40_000;
 
 /// The cluster and its locks at one moment.
 #[derive(Default)]
 pub(super) struct Picture {
     pub(super) nodes: Vec<View>,
-    pub(super) locks: Vec<LockInfo>,
-    pub(super) has_more: bool,
+    pub(super) locks: LockList,
+    /// The key of a recently selected lock, and its first waiters.
+    pub(super) queue: Option<(String, Vec<WaiterInfo>)>,
+    /// True while key presses edit the filter.
+    pub(super) is_typing: bool,
     /// The number of locks granted in each second, oldest first.
     pub(super) grants: VecDeque<u64>,
     /// The error of the last lock query, if it failed.
     pub(super) trouble: Option<String>,
-    seen: BTreeMap<String, Seen>,
+    grants_by_key: BTreeMap<String, u64>,
     read_times: VecDeque<Duration>,
 }
 
@@ -43,63 +39,47 @@ impl Picture {
     }
 
     pub(super) fn see(&mut self, event: &LockEvent) {
-        let (EventType::Granted, Some(key), Some(token)) =
-            (&event.kind, &event.key, event.fencing_token)
-        else {
+        let (EventType::Granted, Some(key)) = (&event.kind, &event.key) else {
             return;
         };
         if let Some(second) = self.grants.back_mut() {
             *second += 1;
         }
-        let grants = self.seen.get(key).map_or(0, |seen| seen.grants);
-        let seen = Seen {
-            token,
-            since: Instant::now(),
-            grants: grants + 1,
-        };
-        self.seen.insert(key.clone(), seen);
+        *self.grants_by_key.entry(key.clone()).or_default() += 1;
+        if self.grants_by_key.len() > COUNTED_MAX {
+            let mut all = std::mem::take(&mut self.grants_by_key);
+            let held = self
+                .locks
+                .held()
+                .filter_map(|lock| all.remove_entry(&lock.key));
+            self.grants_by_key = held.collect();
+        }
     }
 
-    /// Stores a page of held locks. `took` is the latency of the read.
-    pub(super) fn read(&mut self, page: LocksPage, took: Duration) {
-        self.has_more = page.cursor.is_some();
-        self.locks = page.locks;
-        let now = Instant::now();
-        for lock in &self.locks {
-            let token = lock.fencing_token;
-            let seen = self.seen.entry(lock.key.clone()).or_insert(Seen {
-                token,
-                since: now,
-                grants: 0,
-            });
-            if seen.token != token {
-                (seen.token, seen.since) = (token, now);
-            }
-        }
-        // Sort by queue length, then by hold time, both descending.
-        let seen = &self.seen;
-        self.locks.sort_by_key(|lock| {
-            (
-                u64::MAX - lock.waiting,
-                seen.get(&lock.key).map(|s| s.since),
-            )
-        });
-        if self.seen.len() > SEEN_MAX {
-            let held: BTreeSet<_> = self.locks.iter().map(|lock| &lock.key).collect();
-            self.seen.retain(|key, _| held.contains(key));
-        }
+    /// Stores the held locks in a range of keys. `took` is the latency of the read.
+    pub(super) fn read(&mut self, locks: Vec<LockInfo>, keys: Keys<'_>, took: Duration) {
+        let row = |lock: LockInfo| {
+            let grants = self.grants_by_key.get(&lock.key).copied();
+            LockRow::new(lock, grants.unwrap_or_default())
+        };
+        self.locks
+            .replace(keys, locks.into_iter().map(row).collect());
         self.read_times.push_back(took);
         if self.read_times.len() > HISTORY {
             self.read_times.pop_front();
         }
     }
 
-    /// Returns a lock's hold time and grant count, as observed by this command.
-    pub(super) fn of(&self, lock: &LockInfo) -> (Duration, u64) {
-        let seen = self.seen.get(&lock.key);
-        seen.map_or((Duration::ZERO, 0), |seen| {
-            (seen.since.elapsed(), seen.grants)
-        })
+    /// Returns the key of the selected lock, if the lock has waiters.
+    pub(super) fn contended_selection(&self) -> Option<String> {
+        let lock = &self.locks.selected()?.lock;
+        (lock.waiting > 0).then(|| lock.key.clone())
+    }
+
+    /// Returns the first waiters of `lock`, or none if they have not been read yet.
+    pub(super) fn waiters_of(&self, lock: &LockInfo) -> &[WaiterInfo] {
+        let queue = self.queue.as_ref().filter(|(key, _)| *key == lock.key);
+        queue.map_or(&[], |(_, waiters)| waiters)
     }
 
     /// Returns the median and 99th percentile latency of linearizable reads.

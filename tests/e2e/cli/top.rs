@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::harness::TestCluster;
 use crate::harness::process::evermind;
 use crate::harness::screen::Screen;
+use crate::harness::waiter::Waiter;
 
 /// The screen is redrawn every second, and a dead node is noticed at once.
 const SOON: Duration = Duration::from_secs(10);
@@ -39,6 +42,25 @@ fn the_admin_token_is_enough_for_the_nodes() {
     // The address is followed by a colon.
     top.see(&format!("{} ", cluster.name(2)), SOON);
     top.see("locks are not shown: no API key given", SOON);
+    top.end("q", SOON).expect("q quits");
+}
+
+#[test]
+fn a_lock_beyond_the_first_page_is_found_and_shows_its_queue() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    for group in 0..32 {
+        let keys: Vec<_> = (0..32).map(|n| format!("a/{group}/{n}")).collect();
+        let body = json!({ "keys": keys, "lease": 600_000 });
+        assert_eq!(client.post("/lock/acquire", &body).status, 200);
+    }
+    client.take("z-network", "ann", 600_000);
+    let _waiter = Waiter::join(&client, "z-network", "bob", 1);
+    let top = Screen::start(&cluster.command(&["top"]), 80, 24);
+    top.see("locks held: 1025;", SOON);
+    top.press("/netw\r");
+    top.see("locks 1-1 of 1", SOON);
+    top.see("waits #1", SOON);
     top.end("q", SOON).expect("q quits");
 }
 

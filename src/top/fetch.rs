@@ -1,0 +1,162 @@
+//! Reads the cluster in the background, so that a slow node never delays a key press.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::time::{Duration, Instant};
+
+use evermind_client::{Client, Error, LockOf, Watch};
+use evermind_process::exit::Failure;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{interval, sleep, timeout};
+
+use super::picture::Picture;
+use crate::admin::cluster::views::query_all;
+
+const EVERY: Duration = Duration::from_secs(1);
+/// The number of locks in one request: the maximum of the API.
+const PAGE_LOCKS: u32 = 1_000;
+/// A page has at most about 1 MiB, so this also bounds the memory.
+const PAGES_MAX: usize = 20;
+/// The pause after reading all locks, as a multiple of the time that it took.
+const PAUSE_FACTOR: u32 = 2;
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The minimum time between two reads of a queue, for example while an arrow key is held down.
+const QUEUE_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Clients {
+    pub(super) status: Client,
+    /// True if `status` has the admin token.
+    pub(super) is_operator: bool,
+    /// An error if there is no API key.
+    pub(super) locks: Result<Client, Failure>,
+    pub(super) watcher: Option<Client>,
+}
+
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) picture: Mutex<Picture>,
+    /// Notified when the screen is out of date.
+    pub(super) changed: Notify,
+    /// Notified after a key press, which may have selected another lock.
+    pub(super) pressed: Notify,
+}
+
+impl Shared {
+    fn update(&self, change: impl FnOnce(&mut Picture)) {
+        change(&mut self.picture.lock());
+        self.changed.notify_one();
+    }
+}
+
+/// Keeps the picture current, until the future is dropped.
+pub(super) async fn run(clients: &Clients, prefix: &str, shared: &Shared) -> Infallible {
+    let with_key = async {
+        let client = match &clients.locks {
+            Ok(client) => client,
+            Err(failure) => {
+                let trouble = format!("locks are not shown: {}", failure.message);
+                shared.update(|picture| picture.trouble = Some(trouble));
+                return pending().await;
+            }
+        };
+        tokio::select! {
+            never = locks(client, prefix, shared) => never,
+            never = queue(client, shared) => never,
+            never = grants(clients.watcher.as_ref().unwrap_or(client), prefix, shared) => never,
+        }
+    };
+    tokio::select! {
+        never = with_key => never,
+        never = nodes(clients, shared) => never,
+        never = seconds(shared) => never,
+    }
+}
+
+async fn nodes(clients: &Clients, shared: &Shared) -> Infallible {
+    loop {
+        let nodes = query_all(&clients.status, clients.is_operator).await;
+        shared.update(|picture| picture.nodes = nodes);
+        sleep(EVERY).await;
+    }
+}
+
+async fn locks(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
+    loop {
+        let began = Instant::now();
+        let trouble = read_pages(client, prefix, shared).await.err();
+        shared.update(|picture| picture.trouble = trouble.as_ref().map(Error::to_string));
+        sleep((began.elapsed() * PAUSE_FACTOR).clamp(EVERY, PAUSE_MAX)).await;
+    }
+}
+
+/// Reads the locks, and shows each page as it arrives: a busy node lists them slowly.
+async fn read_pages(client: &Client, prefix: &str, shared: &Shared) -> Result<(), Error> {
+    let (mut cursor, mut after) = (None::<String>, String::new());
+    for number in 1..=PAGES_MAX {
+        let began = Instant::now();
+        let page = client.list(prefix, cursor.as_deref(), Some(PAGE_LOCKS), false);
+        let page = page.await?.value;
+        cursor = page.cursor;
+        let is_last = cursor.is_none() || number == PAGES_MAX;
+        let last = page.locks.last().map_or(&after, |lock| &lock.key).clone();
+        let end = if is_last { Unbounded } else { Included(&*last) };
+        shared.update(|picture| {
+            picture.trouble = None;
+            picture.read(page.locks, (Excluded(&*after), end), began.elapsed());
+            if is_last {
+                picture.locks.has_more = cursor.is_some();
+                picture.locks.is_loaded = true;
+            }
+        });
+        if is_last {
+            break;
+        }
+        after = last;
+    }
+    Ok(())
+}
+
+/// Reads the first waiters of the selected lock.
+async fn queue(client: &Client, shared: &Shared) -> Infallible {
+    loop {
+        let selected = shared.picture.lock().contended_selection();
+        let mut queue = None;
+        if let Some(key) = selected {
+            let lock = LockOf {
+                identity: None,
+                key: &key,
+            };
+            // After a failure, the screen shows only the number of waiters.
+            let page = client.waiters(lock, None, None).await;
+            queue = page.ok().map(|page| (key, page.value.waiters));
+        }
+        shared.update(|picture| picture.queue = queue);
+        sleep(QUEUE_PAUSE).await;
+        let _ = timeout(EVERY, shared.pressed.notified()).await;
+    }
+}
+
+/// Adds a bucket to the grants-per-second chart every second.
+async fn seconds(shared: &Shared) -> Infallible {
+    let mut seconds = interval(Duration::from_secs(1));
+    loop {
+        seconds.tick().await;
+        shared.update(Picture::begin);
+    }
+}
+
+async fn grants(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
+    loop {
+        let mut events = client.watch(Watch {
+            prefix: prefix.to_owned(),
+            ..Watch::default()
+        });
+        while let Ok(event) = events.next().await {
+            shared.picture.lock().see(&event.value);
+        }
+        // The API key was refused. The screen already shows that.
+        sleep(EVERY).await;
+    }
+}
