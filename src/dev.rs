@@ -1,6 +1,7 @@
 //! `evermind dev`: starts a cluster on this machine.
 
 mod announce;
+mod demo;
 mod directory;
 mod licence;
 mod node;
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::announce::Credentials;
+use self::demo::Demo;
 use self::directory::Directory;
 use self::node::{Node, NodeExit, Stop};
 use self::ports::Ports;
@@ -69,6 +71,9 @@ pub(crate) struct Args {
     /// Enable TLS with generated certificates
     #[arg(long)]
     tls: bool,
+    /// Run a small example workload, to explore the web console
+    #[arg(long)]
+    demo: bool,
     /// Print one line of JSON instead of text when the cluster is ready
     #[arg(long)]
     json: bool,
@@ -149,15 +154,23 @@ async fn run_cluster(
         let text = if args.json {
             announce::json(&nodes, &credentials, directory)?
         } else {
-            announce::text(&nodes, &credentials, directory)
+            announce::text(&nodes, &credentials, directory, args.demo)
         };
+        let start_demo = || Demo::start(&nodes, directory, &credentials.api_key);
+        let demo = args.demo.then(start_demo).transpose()?;
         let registration = register(&nodes, credentials, directory)?;
-        output::write(&text).map(|()| registration)
+        output::write(&text).map(|()| (registration, demo))
     });
-    if outcome.is_ok() {
-        report_exits(&mut running, &nodes, &mut stop_signal).await;
-    }
-    let outcome = outcome.map(drop);
+    let outcome = match outcome {
+        Ok((_registration, demo)) => {
+            report_exits(&mut running, &nodes, &mut stop_signal).await;
+            if let Some(demo) = demo {
+                demo.stop().await;
+            }
+            Ok(())
+        }
+        Err(failure) => Err(failure),
+    };
     stop_nodes(&stop, &mut running, stop_signal).await;
     outcome
 }

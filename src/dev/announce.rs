@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use evermind_process::exit::Failure;
 use serde::Serialize;
 
+use super::demo::SIGHTS;
 use super::directory::Directory;
 use super::node::{Node, shell_line};
 
@@ -81,6 +82,7 @@ pub(super) fn text(
     nodes: &[(Node, u32)],
     credentials: &Credentials,
     directory: &Directory,
+    has_demo: bool,
 ) -> String {
     let mut text = String::new();
     let kept = if directory.is_temporary() {
@@ -109,6 +111,14 @@ pub(super) fn text(
         "\nOpen the web console and log in with the API key or the admin token:\n"
     ));
     line(format_args!("  {}/console", nodes[0].0.http));
+    if has_demo {
+        line(format_args!(
+            "\nThe demo is running. Look at these locks:\n"
+        ));
+        for (key, description) in SIGHTS {
+            line(format_args!("  {key:<20}{description}"));
+        }
+    }
     line(format_args!("\nAcquire a lock:\n"));
     line(format_args!(
         "  {}",
@@ -215,7 +225,7 @@ mod tests {
     #[test]
     fn the_text_output_has_commands_to_copy() {
         let directory = Directory::open(None).unwrap();
-        let text = text(&nodes(&directory), &credentials(), &directory);
+        let text = text(&nodes(&directory), &credentials(), &directory, false);
         assert!(text.contains(
             "curl -sS http://127.0.0.1:7601/lock/acquire -H 'Authorization: Bearer evk_1' \
              -H 'Content-Type: application/json' -d '{\"key\":\"hello\",\"lease\":30000}'"
@@ -224,7 +234,17 @@ mod tests {
             "export EVERMIND_BASE_URL=http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603 \
              EVERMIND_API_KEY=evk_1 EVERMIND_LICENCE_KEY=evl_1 EVERMIND_ADMIN_TOKEN=t-1\n"
         ));
+        assert!(!text.contains("demo"));
         assert!(text.contains(" keys create\n") && text.contains(" top\n"));
+        directory.close();
+    }
+
+    #[test]
+    fn the_text_output_names_the_locks_of_the_demo() {
+        let directory = Directory::open(None).unwrap();
+        let text = text(&nodes(&directory), &credentials(), &directory, true);
+        assert!(text.contains("  http://127.0.0.1:7601/console\n\nThe demo is running."));
+        assert!(text.contains("  deploy/production   pipelines wait in a queue\n"));
         directory.close();
     }
 }

@@ -169,6 +169,31 @@ fn the_json_output_has_everything_to_use_the_cluster() {
 }
 
 #[test]
+fn the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
+    let ports = Ports::reserve();
+    let mut command = dev(&ports, None);
+    command.arg("--demo");
+    let dev = Dev::run(command);
+    let read = |key: &str| dev.client(1).get(&format!("/v1/locks?key={key}")).json();
+    for key in ["deploy/production", "accounts/alice", "accounts/bob"] {
+        until(&format!("{key} has a waiter"), READY_WITHIN, || {
+            (read(key)["waiting"].as_u64() > Some(0)).then_some(())
+        });
+    }
+    let token = until("the partition is held", READY_WITHIN, || {
+        read("queue/partition-0")["fencingToken"].as_u64()
+    });
+    let path = format!("/admin/locks/default?key=queue/partition-0&fencingToken={token}&reason=r");
+    let release = Request::new("DELETE", path).bearer(&dev.secret("adminToken"));
+    assert_eq!(dev.client(1).send(&release).status, 200);
+    kill_nine(dev.pids()[0]);
+    until("the partition is held again", READY_WITHIN, || {
+        (read("queue/partition-0")["fencingToken"].as_u64() > Some(token)).then_some(())
+    });
+    dev.stop();
+}
+
+#[test]
 fn the_rate_limit_applies_to_each_licence() {
     let ports = Ports::reserve();
     let mut command = dev(&ports, None);

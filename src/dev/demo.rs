@@ -1,0 +1,94 @@
+//! The workload of `evermind dev --demo`: a fixed number of simulated clients, which together send
+//! about 10 requests a second.
+//!
+//! Each client repeats one round. An error or a lost lock only ends the round, so the workload
+//! outlasts killed nodes and forced releases.
+
+mod jobs;
+mod sessions;
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use evermind_client::{Client, Error, LockGuard};
+use evermind_process::exit::Failure;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::directory::Directory;
+use super::node::Node;
+use crate::cli::client_error::to_failure;
+
+/// The lease of a lock, and the time to live of a session. It outlasts a failover.
+const LEASE: Duration = Duration::from_secs(15);
+
+/// The locks that `evermind dev` recommends to look at, each with a description.
+pub(super) const SIGHTS: [(&str, &str); 6] = [
+    (jobs::DEPLOYMENT, "pipelines wait in a queue"),
+    (
+        sessions::ACCOUNTS[0],
+        "two sessions deadlock for a minute, again and again",
+    ),
+    (jobs::ENCODERS, "a semaphore with 4 permits"),
+    (jobs::INDEX, "readers share it, and a writer waits for them"),
+    (jobs::ELECTION, "a leader election"),
+    (jobs::EXPORT, "its holder crashes, and the lease expires"),
+];
+
+/// The running workload.
+pub(super) struct Demo {
+    client: Client,
+    tasks: JoinSet<()>,
+}
+
+impl Demo {
+    pub(super) fn start(
+        nodes: &[(Node, u32)],
+        directory: &Directory,
+        api_key: &str,
+    ) -> Result<Self, Failure> {
+        let urls = nodes.iter().map(|(node, _)| &node.http);
+        let client = directory.trusted_by(Client::new(urls, api_key).map_err(to_failure)?)?;
+        let mut demo = Self {
+            client,
+            tasks: JoinSet::new(),
+        };
+        jobs::start(&mut demo);
+        sessions::start(&mut demo);
+        Ok(demo)
+    }
+
+    /// Releases the locks and closes the sessions, so that a data directory does not keep them.
+    pub(super) async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        self.client.close().await;
+    }
+
+    /// Adds a client that repeats `round`, with a pause of `pause_s` after each.
+    fn repeat<F>(
+        &mut self,
+        pause_s: RangeInclusive<f64>,
+        round: impl Fn(Client) -> F + Send + 'static,
+    ) where
+        F: Future<Output = Result<(), Error>> + Send,
+    {
+        let client = self.client.clone();
+        self.tasks.spawn(async move {
+            sleep(random(&(0.0..=2.0))).await;
+            loop {
+                let _ = round(client.clone()).await;
+                sleep(random(&pause_s)).await;
+            }
+        });
+    }
+}
+
+/// Holds a lock for `hold_s`, or until it is lost.
+async fn hold(lock: LockGuard, hold_s: RangeInclusive<f64>) -> Result<(), Error> {
+    let _ = timeout(random(&hold_s), lock.lost()).await;
+    lock.release().await
+}
+
+fn random(range_s: &RangeInclusive<f64>) -> Duration {
+    Duration::from_secs_f64(range_s.start() + fastrand::f64() * (range_s.end() - range_s.start()))
+}
