@@ -26,7 +26,6 @@ mod lock_requests;
 mod lock_responses;
 mod metadata;
 mod problem;
-mod retry_costs;
 #[cfg(feature = "openapi")]
 mod schema;
 mod sessions;
@@ -47,7 +46,6 @@ pub use lock_requests::*;
 pub use lock_responses::*;
 pub use metadata::*;
 pub use problem::*;
-pub use retry_costs::*;
 pub use sessions::*;
 pub use share::*;
 pub use statistics::*;
