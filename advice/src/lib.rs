@@ -1,4 +1,4 @@
-//! Lock usage statistics, retry costs, and the advice derived from them.
+//! Lock usage statistics, retry costs, the advice derived from them, and the [`history`] of locks.
 //!
 //! Every node counts the log entries that it applies, so its statistics cover the whole cluster,
 //! back to the node's start or its last installed snapshot. They are neither replicated nor stored.
@@ -10,7 +10,9 @@
 pub mod advice;
 mod arrivals;
 mod failovers;
+mod hashing;
 mod histogram;
+pub mod history;
 mod hot_keys;
 mod lock_record;
 mod lock_statistics;

@@ -1,7 +1,7 @@
 //! Statistics of the most frequently used locks.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
+use std::hash::BuildHasherDefault;
 
 use evermind_lock::lock_event::{LockChange, LockEvent, LockUse};
 use evermind_lock::names::{IdentityId, Resource};
@@ -9,6 +9,7 @@ use evermind_lock::names::{IdentityId, Resource};
 use crate::advice::{Advice, advise};
 use crate::arrivals::Arrival;
 use crate::failovers::Failovers;
+use crate::hashing::{HashedAlready, random_hasher};
 use crate::hot_keys::HotKeys;
 use crate::lock_record::LockRecord;
 use crate::period::PERIOD_MS;
@@ -28,24 +29,6 @@ struct Usage {
     identity: u64,
     /// Number of acquires of the lock, halved every 15 minutes.
     uses: u32,
-}
-
-/// A pass-through hasher, for map keys that are already hashes.
-#[derive(Default)]
-struct HashedAlready(u64);
-
-impl Hasher for HashedAlready {
-    fn write(&mut self, _: &[u8]) {
-        unreachable!("this hasher is used only for `u64` keys");
-    }
-
-    fn write_u64(&mut self, hash: u64) {
-        self.0 = hash;
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
 }
 
 /// Usage statistics of the [`RECORDS_MAX`] most frequently used locks.
@@ -70,10 +53,8 @@ pub struct LockStatistics {
 impl LockStatistics {
     /// Creates empty statistics that start at cluster time `since_ms`, in ms.
     pub fn new(since_ms: u64) -> Self {
-        // Random, so that no client can make two names collide.
-        let [a, b, c, d] = [0, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
         Self {
-            hasher: ahash::RandomState::with_seeds(a, b, c, d),
+            hasher: random_hasher(),
             since_ms,
             failovers: Failovers::new(),
             period: since_ms / PERIOD_MS,
