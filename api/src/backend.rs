@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
+use evermind_advice::history::SharedHistory;
 use evermind_lock::command::{Acquire, Action, NodeId};
 use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::{IdentityId, Key};
@@ -118,9 +119,11 @@ pub enum Clock {
     Wall,
     /// The replicated clock that times leases, as of the last applied log entry.
     Cluster,
+    /// [`Clock::Cluster`] plus the time since the node applied that entry. For display only.
+    Current,
 }
 
-/// A node's recent lock events, and the statistics computed from them.
+/// A node's recent lock events, and the statistics and the history computed from them.
 #[derive(Clone)]
 pub struct Events {
     /// The id of the cluster that produced the events. A cluster restored from backup has a new id.
@@ -129,6 +132,8 @@ pub struct Events {
     pub log: Arc<LockEventLog>,
     /// Usage statistics of the busiest locks.
     pub statistics: Arc<SharedStatistics>,
+    /// The recent grants and waits of each lock.
+    pub history: Arc<SharedHistory>,
 }
 
 /// The conditions that [`Backend::is`] can test.
@@ -210,6 +215,7 @@ impl Backend for Node {
             cluster_id: self.cluster_id(),
             log: Arc::clone(self.lock_events()),
             statistics: Arc::clone(self.statistics()),
+            history: Arc::clone(self.history()),
         }
     }
 
@@ -224,6 +230,7 @@ impl Backend for Node {
         match clock {
             Clock::Wall => self.wall_ms(),
             Clock::Cluster => self.cluster_ms(),
+            Clock::Current => self.current_cluster_ms(),
         }
     }
 

@@ -23,6 +23,7 @@ use axum::Router;
 use axum::routing::{MethodRouter, get};
 
 use self::cluster::{backup, bootstrap, names};
+use self::events::history;
 use self::read::{deadlocks, statistics};
 use crate::backend::Backend;
 use crate::request::state::AppState;
@@ -88,6 +89,7 @@ documented_routes! {
     "/v1/sessions/{id}" => delete(sessions::close_by_path);
     "/v1/sessions/{id}/keepalive" => post(sessions::keep_alive_by_path);
     "/v1/events" => get(events::watch);
+    "/v1/history" => get(history::own);
     "/v1/cluster" => get(read::cluster);
     "/v1/optimize" => get(statistics::optimize);
     "/v1/stats/keys" => get(statistics::keys);
@@ -111,6 +113,7 @@ documented_routes! {
     "/admin/sessions" => get(session_admin::list_all);
     "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);
+    "/admin/history/{identity}" => get(history::any);
     "/admin/audit" => get(audit::list);
     "/admin/backup" => get(backup::download);
     "/admin/cluster" => get(cluster::show);
@@ -139,7 +142,7 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
                 .post(console::log_in::<B>)
                 .delete(console::log_out::<B>),
         )
-        .at("/console/{file}", get(pages::file))
+        .at("/console/{*file}", get(pages::file))
         .at("/docs", get(pages::redirect))
         .at("/docs/", get(pages::page))
         .at("/docs/{file}", get(pages::file))

@@ -39,7 +39,9 @@ use crate::tls::{Trust, tls_config};
 use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
-pub use events::{Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch};
+pub use events::{
+    HistoryQuery, Leader, LeaderChange, LeaderObserver, LockEvents, ReceivedEvent, Watch,
+};
 pub use held::{HeldLock, Lease, LockGuard, Session};
 pub use lock_admin::LockOf;
 pub use sessions::SessionsOf;

@@ -24,6 +24,7 @@
 //! | keep many locks alive with one request | [`Client::session`] |
 //! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
 //! | follow changes of locks | [`Client::watch`] |
+//! | see who held a lock | [`Client::history`] |
 //! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
 //!
 //! The client needs a tokio runtime, on which it renews locks: do not block that runtime. Dropping
@@ -68,8 +69,8 @@ mod tls;
 mod transport;
 
 pub use client::{
-    Backup, Client, HeldLock, Leader, LeaderChange, LeaderObserver, Lease, LockEvents, LockGuard,
-    LockOf, ReceivedEvent, Session, SessionsOf, Watch,
+    Backup, Client, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver, Lease,
+    LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, Watch,
 };
 pub use clock::{DRIFT_DIVISOR, Moment, deadline, format_ms};
 pub use connect_error::ConnectError;

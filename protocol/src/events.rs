@@ -1,7 +1,10 @@
 //! Lock events.
 
+mod history;
+
 use serde::{Deserialize, Serialize};
 
+pub use self::history::{HistoryPage, HistoryRecord};
 use crate::metadata::Metadata;
 use crate::share::Share;
 use crate::string_enum::string_enum;
@@ -43,11 +46,11 @@ string_enum! {
 }
 
 string_enum! {
-    /// The reason for a `wait_ended` or `session_ended` event.
+    /// The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
     EndReason {
         /// The wait timed out.
         WindowPassed = "window_passed",
-        /// The waiter cancelled its wait with a release.
+        /// The waiter cancelled its wait with a release, or the holder released the lock.
         Released = "released",
         /// The waiter was disconnected for too long.
         Disconnected = "disconnected",
@@ -59,12 +62,14 @@ string_enum! {
         SessionEnded = "session_ended",
         /// The semaphore's limit was lowered below the requested number of permits.
         LimitLowered = "limit_lowered",
-        /// The session expired.
+        /// The session or the lease expired.
         Expired = "expired",
         /// The session was closed.
         Closed = "closed",
         /// The session was closed by an operator, or by an API key with the `force` permission.
         ForceClosed = "force_closed",
+        /// The lock was force-released. Only in history records.
+        ForceReleased = "force_released",
     }
 }
 

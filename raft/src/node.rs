@@ -268,6 +268,12 @@ impl Node {
         self.inner.state.clock.applied_ms()
     }
 
+    /// Returns [`Node::cluster_ms`] plus the time since the node applied that entry, in ms. The
+    /// result can decrease after a failover, so it must not decide anything.
+    pub fn current_cluster_ms(&self) -> u64 {
+        self.inner.state.clock.current_ms()
+    }
+
     /// Waits for a fatal error, such as a disk failure or rejection by the peers. The caller should
     /// then exit with an error, or start the node again if [`StopReason::restarts`].
     pub async fn stopped(&self) -> StopReason {

@@ -114,7 +114,7 @@ pub(crate) fn kind(change: LockChange) -> EventType {
     }
 }
 
-fn wait_end(why: WaitEnd) -> EndReason {
+pub(crate) fn wait_end(why: WaitEnd) -> EndReason {
     match why {
         WaitEnd::Refused(HeldReason::NoWait | HeldReason::WindowPassed) => EndReason::WindowPassed,
         WaitEnd::Refused(HeldReason::ReleasedWhileWaiting) => EndReason::Released,

@@ -221,11 +221,11 @@ fn parse_session_cursor<'de, D: Deserializer<'de>>(
     parameter(input, CURSOR, parse).map(Some)
 }
 
-pub(super) fn default_limit() -> usize {
+pub(crate) fn default_limit() -> usize {
     PAGE_DEFAULT
 }
 
-pub(super) fn limit<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
+pub(crate) fn limit<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
     parameter(
         input,
         &format!("a whole number from 1 to {PAGE_MAX}"),

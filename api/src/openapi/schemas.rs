@@ -80,6 +80,8 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::SemaphoreLimit>(),
         of::<protocol::LockEvent>(),
         of::<protocol::EventsPage>(),
+        of::<protocol::HistoryRecord>(),
+        of::<protocol::HistoryPage>(),
         ("LocksPageOrLock".to_owned(), locks_page_or_lock()),
         of::<protocol::ClusterInfo>(),
         of::<protocol::MemberInfo>(),

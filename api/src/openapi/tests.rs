@@ -18,6 +18,7 @@ use crate::contract::query::{
     AuditQuery, BlockersQuery, DeadlocksQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery,
     WaitersQuery,
 };
+use crate::routes::events::history::contract::HistoryQuery;
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();
@@ -109,6 +110,7 @@ fn queries_have_the_parameters_that_are_read() {
         ("/admin/sessions", parameters::<SessionsQuery>()),
         ("/admin/locks/{identity}/{key}", parameters::<LockQuery>()),
         ("/admin/audit", parameters::<AuditQuery>()),
+        ("/v1/history", parameters::<HistoryQuery>()),
         ("/v1/optimize", parameters::<OptimizeQuery>()),
         ("/v1/stats/keys", parameters::<StatisticsQuery>()),
         ("/v1/stats/arrivals", parameters::<ArrivalsQuery>()),

@@ -56,6 +56,9 @@ parameters! {
             0, or with a backup its longest recent lease."));
     Page = query("cursor", text("The `cursor` of the previous page.").min_length(Some(1))), limit();
     Limit = limit();
+    Period = query("since", count("Omit the records that ended before this cluster time, in ms.")),
+        query("last", count(
+            "Omit the records that ended more than this many ms ago. Not allowed with `since`."));
     AuditAfter = query("after", count(
         "Only return events with a higher id. By default, the newest events are returned."));
     Consistency = query("consistency", text(

@@ -1,5 +1,6 @@
-//! Lock statistics and advice.
+//! Lock statistics, advice and history.
 
+use evermind_advice::history::LastEntry;
 use evermind_api::{Access, Limits};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::names::{IdentityId, Key, Resource};
@@ -126,4 +127,79 @@ async fn a_grant_names_a_better_lease_if_the_operator_wants_that() {
             assert_eq!(reply.header("evermind-advice"), expected, "{key}");
         }
     }
+}
+
+/// Applies a log entry with one change of a lock of `acme`, at the cluster time `at_ms`.
+fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
+    let event = LockEvent {
+        resource: Resource {
+            identity: IdentityId::new("acme").unwrap(),
+            key: Key::new(key).unwrap(),
+        },
+        change,
+        at_ms,
+        held_ms: None,
+        details: None,
+        asked: AcquireParams::default(),
+    };
+    let last = LastEntry {
+        log_index: at_ms,
+        cluster_ms: at_ms,
+        wall_ms: 86_400_000 + at_ms,
+    };
+    fake.events.history.record(&[(at_ms, event)], last);
+}
+
+#[tokio::test]
+async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
+    let server = Server::upgraded().await;
+    let scoped = server.acme_key(Some("jobs/")).await;
+    let get = async |query: &str| {
+        let path = format!("/v1/history?{query}");
+        server.call("GET", &path, &scoped, None).await
+    };
+    happens(&server.fake, 10, "jobs/a", LockChange::Granted(1, None));
+    happens(&server.fake, 20, "jobs/a", LockChange::Queued(4));
+    happens(&server.fake, 30, "jobs/a", LockChange::ForceReleased(1));
+    happens(&server.fake, 40, "jobs/a", LockChange::Granted(2, Some(4)));
+    for ms in 50..=2_000 {
+        happens(&server.fake, ms, "secret", LockChange::Released(ms));
+    }
+
+    let mut first = get("prefix=jobs/&limit=1").await.json();
+    let cursor = first.as_object_mut().unwrap().remove("cursor").unwrap();
+    let cursor = cursor.as_str().unwrap();
+    let holder = json!({
+        "key": "jobs/a", "fencingToken": 2, "ticket": 4,
+        "startedAt": "1970-01-02T00:00:00.02Z", "queuedMs": 20, "grantedMs": 40,
+    });
+    let expected = json!({
+        "records": [holder], "clusterMs": 2_000, "eventCursor": "c1c1c1c1-2000",
+        "completeSinceMs": 1, "completeSince": "1970-01-02T00:00:00.001Z",
+    });
+    assert_eq!(first, expected);
+    let second = get(&format!("prefix=jobs/&cursor={cursor}")).await.json();
+    assert_eq!(second["records"][0]["end"], "force_released");
+    assert_eq!(second["cursor"], Value::Null);
+    let recent = get("key=jobs/a&since=31").await.json();
+    assert_eq!(recent["records"], json!([holder]));
+
+    let foreign = format!("key=jobs/a&cursor=0{}", &cursor[1..]);
+    for (query, status) in [
+        ("limit=1", 403),
+        ("prefix=jobs", 403),
+        ("key=secret", 403),
+        ("key=jobs/a&prefix=secret", 400),
+        ("key=jobs/a&since=1&last=1", 400),
+        ("key=jobs/a&cursor=1", 400),
+        (&foreign, 410),
+    ] {
+        assert_eq!(get(query).await.status, status, "{query}");
+    }
+    assert_eq!(server.get("/v1/history").await.json()["records"], json!([]));
+    let path = "/admin/history/acme?key=secret";
+    let secret = server.admin("GET", path, None).await.json();
+    assert_eq!(secret["completeSinceMs"], 1_001);
+    let refused = server.call("GET", path, &scoped, None).await;
+    assert_eq!(refused.status, 401);
 }

@@ -2,6 +2,7 @@
 
 mod connect;
 mod feed;
+mod history;
 mod leader;
 mod watch;
 
@@ -12,6 +13,7 @@ use self::feed::Feed;
 use super::Client;
 use crate::error::Error;
 
+pub use history::HistoryQuery;
 pub use leader::{Leader, LeaderChange, LeaderObserver};
 pub use watch::{ReceivedEvent, Watch};
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use evermind_advice::SharedStatistics;
+use evermind_advice::history::{LastEntry, SharedHistory};
 use evermind_lock::command::{Command, NodeId};
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Event, Outcome};
@@ -51,6 +52,7 @@ pub(crate) struct NodeState {
     pub(crate) log_throttle: PeerLogThrottle,
     pub(crate) lock_events: Arc<LockEventLog>,
     pub(crate) statistics: Arc<SharedStatistics>,
+    pub(crate) history: Arc<SharedHistory>,
     pub(crate) counters: Counters,
     /// True once this node has applied everything that was committed when it started.
     has_replayed: AtomicBool,
@@ -85,6 +87,7 @@ impl NodeState {
             log_throttle: PeerLogThrottle::default(),
             lock_events: Arc::new(LockEventLog::new(applied_index(&progress))),
             statistics: Arc::new(SharedStatistics::new(progress.now_ms)),
+            history: Arc::new(SharedHistory::new(last_entry(&progress))),
             counters: Counters::default(),
             has_replayed: AtomicBool::new(false),
             table,
@@ -161,6 +164,14 @@ pub(super) fn applied_index(progress: &Progress) -> u64 {
     progress.last_applied.map_or(0, |log_id| log_id.index)
 }
 
+fn last_entry(progress: &Progress) -> LastEntry {
+    LastEntry {
+        log_index: applied_index(progress),
+        cluster_ms: progress.now_ms,
+        wall_ms: progress.wall_ms,
+    }
+}
+
 /// Returns `true` if `follower` must be told at once that `entry` is committed: the entry came from
 /// that follower, or is not a routine lock or session operation.
 fn concerns(entry: &Applied, follower: NodeId) -> bool {
@@ -200,12 +211,16 @@ impl Observer for NodeState {
             self.counters.count(events);
         }
         self.statistics.count(events);
+        self.history.record(events, last_entry(&progress));
         self.lock_events.append(events, applied_index(&progress));
     }
 
     fn replaced(&self, progress: Progress) {
         self.lock_events.restart(applied_index(&progress));
         self.statistics.restart(progress.now_ms);
+        if !evermind_lock::mutant!(HistoryGapHidden) {
+            self.history.restart(last_entry(&progress));
+        }
         self.progressed(&progress);
         self.members.send_replace(progress.member_changes);
         evermind_lock::mutant!(SnapshotSettlesNothing: return);

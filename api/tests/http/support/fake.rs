@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
+use evermind_advice::history::{LastEntry, SharedHistory};
 use evermind_api::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
@@ -91,6 +92,7 @@ impl Fake {
             cluster_id: [0xc1; 16],
             log: Arc::new(LockEventLog::new(9)),
             statistics: Arc::new(SharedStatistics::new(0)),
+            history: Arc::new(SharedHistory::new(LastEntry::default())),
         };
         Self {
             state: watch::Sender::new(state),
@@ -314,7 +316,7 @@ impl Backend for Fake {
     fn now_ms(&self, clock: Clock) -> u64 {
         match clock {
             Clock::Wall => WALL_MS,
-            Clock::Cluster => self.state.borrow().cluster_ms,
+            Clock::Cluster | Clock::Current => self.state.borrow().cluster_ms,
         }
     }
 

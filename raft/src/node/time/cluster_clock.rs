@@ -17,11 +17,14 @@ pub(crate) struct ClusterClock {
     term: Mutex<Option<TermClock>>,
     wall: Mutex<WallClock>,
     applied_ms: AtomicU64,
+    /// The value of `applied_ms`, and the monotonic time at which it last changed.
+    advanced: Mutex<(u64, Duration)>,
 }
 
 impl ClusterClock {
     pub(crate) fn new(clocks: Arc<dyn Clocks>, applied_ms: u64) -> Self {
         Self {
+            advanced: Mutex::new((applied_ms, clocks.since_boot())),
             clocks,
             term: Mutex::new(None),
             wall: Mutex::default(),
@@ -35,6 +38,13 @@ impl ClusterClock {
 
     pub(crate) fn applied_ms(&self) -> u64 {
         self.applied_ms.load(Ordering::Acquire)
+    }
+
+    /// Estimates the current cluster time in ms, which an idle cluster does not write to the log.
+    pub(crate) fn current_ms(&self) -> u64 {
+        let (applied_ms, at) = *self.advanced.lock();
+        let elapsed_ms = self.since_boot().saturating_sub(at).as_millis();
+        applied_ms.saturating_add(u64::try_from(elapsed_ms).unwrap_or(u64::MAX))
     }
 
     /// Returns the timestamp for a new entry; `None` if this node is not the leader of `term`.
@@ -65,9 +75,11 @@ impl ClusterClock {
     }
 
     pub(crate) fn applied(&self, progress: &Progress) {
-        self.wall
-            .lock()
-            .applied(progress.wall_ms, self.since_boot());
+        let since_boot = self.since_boot();
+        self.wall.lock().applied(progress.wall_ms, since_boot);
+        if progress.now_ms != self.applied_ms() {
+            *self.advanced.lock() = (progress.now_ms, since_boot);
+        }
         self.applied_ms.store(progress.now_ms, Ordering::Release);
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use evermind_advice::SharedStatistics;
+use evermind_advice::history::SharedHistory;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
@@ -26,6 +27,11 @@ impl Node {
     /// Returns the lock usage statistics.
     pub fn statistics(&self) -> &Arc<SharedStatistics> {
         &self.inner.state.statistics
+    }
+
+    /// Returns the recent grants and waits of locks.
+    pub fn history(&self) -> &Arc<SharedHistory> {
+        &self.inner.state.history
     }
 
     /// Returns a page of an identity's locks whose keys start with `prefix` and sort after `after`,

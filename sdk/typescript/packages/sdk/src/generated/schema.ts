@@ -452,6 +452,50 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/blockers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find out why a lock's waiters wait
+         * @description Returns the lock's holders, the locks that their sessions wait for, those locks' holders, and so
+         *     on. Also reports whether the lock's waiters are part of a deadlock, or wait behind one. An API
+         *     key with a prefix sees only the locks under that prefix.
+         */
+        get: operations["getBlockers"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/deadlocks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the deadlocks
+         * @description Returns the groups of sessions that wait for each other. The cluster never breaks a deadlock:
+         *     evict one of its waiters, or let a wait time out. An API key with a prefix sees only the
+         *     deadlocks whose locks are all under that prefix.
+         */
+        get: operations["listDeadlocks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/sessions": {
         parameters: {
             query?: never;
@@ -582,6 +626,29 @@ export interface paths {
          *     subscribers.
          */
         get: operations["watchLocks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/history": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the recent grants and waits of a lock or a prefix
+         * @description Each node keeps the history of the whole cluster in memory, back to the node's start at most.
+         *     `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
+         *     lock, 16 MiB per identity and 32 MiB in total. Metadata, extends, and acquires that were refused
+         *     without a wait are not recorded.
+         */
+        get: operations["getHistory"];
         put?: never;
         post?: never;
         delete?: never;
@@ -802,6 +869,47 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/blockers/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find out why the waiters of any identity's lock wait
+         * @description Works like `/v1/blockers`, but requires the admin token.
+         */
+        get: operations["getBlockersAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/deadlocks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the deadlocks of every identity
+         * @description Works like `/v1/deadlocks`, but requires the admin token. Each deadlock includes its identity.
+         *     Identities are searched one after the other, so a page is not a snapshot.
+         */
+        get: operations["listDeadlocksAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/sessions": {
         parameters: {
             query?: never;
@@ -857,6 +965,26 @@ export interface paths {
          *     `snapshot` is not allowed.
          */
         get: operations["watchLocksAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/history/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read the recent grants and waits of any identity
+         * @description Returns the same response as `/v1/history`, but requires the admin token.
+         */
+        get: operations["getHistoryAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1572,6 +1700,29 @@ export interface components {
             /** @description The `Evermind-Advice` header of a grant: a recommended lease in ms, such as `lease=30000`. */
             advice?: string | null;
         };
+        /** @description The holders and waiters that block a lock. */
+        Blockers: {
+            /**
+             * @description A tree in depth-first order. Depth 0 has the lock's holders, or the multi-key request for
+             *     which the lock is reserved. The children of an edge are the waits of its `blocker`, unless
+             *     they appear earlier in the chain. Empty for a free lock.
+             */
+            chain: components["schemas"]["WaitEdge"][];
+            /**
+             * @description True if edges were left out of `chain`, which has at most 100 edges, and at most 10 holders
+             *     of one lock. Holders that wait come first.
+             */
+            truncated: boolean;
+            /** @description True if a request for this lock is part of a deadlock. */
+            deadlocked: boolean;
+            /**
+             * @description The deadlock that the lock's waiters are part of or, if `deadlocked` is false, wait behind.
+             *     Absent if there is none, or if its cycle has more than 500 edges.
+             */
+            deadlock?: components["schemas"]["Deadlock"];
+            /** @description False if the search reached its bound, and may have missed a deadlock. */
+            complete: boolean;
+        };
         /** @description The waiting request that is the cause of an error response. */
         BlockingWaiter: {
             /**
@@ -1728,6 +1879,30 @@ export interface components {
              */
             licenceKey: string;
         };
+        /** @description Sessions that wait for each other, so that none of their waits can be granted. */
+        Deadlock: {
+            /** @description The identity (lock namespace) of the locks. Set only for the operator. */
+            identity?: string;
+            /**
+             * @description One cycle of the deadlock, starting with its newest wait. Each edge's `blocker` has the
+             *     session or the ticket of the next edge's `waiter`, and the last edge leads to the first.
+             */
+            cycle: components["schemas"]["WaitEdge"][];
+        };
+        /** @description One page of deadlocks. */
+        DeadlocksPage: {
+            /** @description The deadlocks, with at most 500 edges for each identity. Can be empty before the last page. */
+            deadlocks: components["schemas"]["Deadlock"][];
+            /**
+             * Format: int64
+             * @description The number of deadlocks that were found for this page, including those that did not fit.
+             */
+            count: number;
+            /** @description False if a search reached its bound, and may have missed a deadlock. */
+            complete: boolean;
+            /** @description The `cursor` parameter for the next page. Null on the last page, and for a single identity. */
+            cursor: string | null;
+        };
         /**
          * @description A request to delete an API key.
          * @example {
@@ -1845,6 +2020,118 @@ export interface components {
             fencingToken: number;
             /** @description The reason that was given for the forced release. */
             reason: string;
+        };
+        /**
+         * @description A page of the history of a lock or a prefix. All pages of one listing show the state at the
+         *     first page's `eventCursor`.
+         */
+        History: {
+            /**
+             * @description The open records by `grantedMs` or else `queuedMs`, and then the ended records by `endedMs`.
+             *     Both are newest first.
+             */
+            records: components["schemas"]["HistoryRecord"][];
+            /**
+             * Format: int64
+             * @description The current cluster time in ms: the time of the last log entry, plus the time since the node
+             *     applied that entry.
+             */
+            clusterMs: number;
+            /**
+             * Format: int64
+             * @description The cluster time in ms from which the history is complete: every request that was queued,
+             *     granted or ended at or after this time has a record. Older records may be missing. Of
+             *     several pages, the highest value applies.
+             */
+            completeSinceMs: number;
+            /** @description The wall-clock time of `completeSinceMs`, in RFC 3339 format. */
+            completeSince: string;
+            /** @description The `after` parameter of `/v1/events` that yields exactly the events after this history. */
+            eventCursor: string;
+            /** @description The `cursor` parameter for the next page, valid on any node. Absent from the last page. */
+            cursor?: string;
+        };
+        /**
+         * @description One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
+         *     that end in `Ms` are cluster times, like `clusterMs` of an event.
+         */
+        HistoryRecord: {
+            /**
+             * @description `shared` for a shared lock; absent otherwise.
+             * @enum {string}
+             */
+            mode?: "shared";
+            /**
+             * Format: int32
+             * @description Set for a semaphore: the number of permits requested or held.
+             */
+            permits?: number;
+            /**
+             * Format: int32
+             * @description Set for a semaphore: its total number of permits.
+             */
+            limit?: number;
+            /** @description The lock key. A request for several keys has one record for each key. */
+            key: string;
+            /** @description The client's owner label, if it sent one. */
+            owner?: string;
+            /**
+             * Format: int64
+             * @description The fencing token, if the lock was granted.
+             */
+            fencingToken?: number;
+            /**
+             * Format: int64
+             * @description The waiter's ticket, if the request waited. May be absent if the lock was granted before
+             *     `completeSinceMs`.
+             */
+            ticket?: number;
+            /** @description The wall-clock time of the record's earliest cluster time, in RFC 3339 format. */
+            startedAt: string;
+            /**
+             * Format: int64
+             * @description The time at which the request joined the queue. Set together with `ticket`.
+             */
+            queuedMs?: number;
+            /**
+             * Format: int64
+             * @description The time of the grant. Set together with `fencingToken`, except for some grants from before
+             *     cluster version 2.
+             */
+            grantedMs?: number;
+            /**
+             * Format: int64
+             * @description The time at which an exclusive grant became a shared one.
+             */
+            downgradedMs?: number;
+            /**
+             * Format: int64
+             * @description The time at which the grant ended, or the wait ended without a grant. Absent while the
+             *     request holds the lock or waits for it.
+             */
+            endedMs?: number;
+            /**
+             * @description The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
+             *
+             *     - `window_passed`: The wait timed out.
+             *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
+             *     - `disconnected`: The waiter was disconnected for too long.
+             *     - `evicted`: An operator evicted the waiter.
+             *     - `key_revoked`: The waiter's API key or licence became invalid.
+             *     - `session_ended`: The waiter's session expired or was closed.
+             *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
+             *     - `expired`: The session or the lease expired.
+             *     - `closed`: The session was closed.
+             *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
+             *     - `force_released`: The lock was force-released. Only in history records.
+             * @enum {string}
+             */
+            end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed" | "force_released";
+            /**
+             * Format: int64
+             * @description The time at which the `lockDelay` after an expired lease ended.
+             */
+            delayEndedMs?: number;
         };
         /**
          * @description A request to create a join token. All fields are optional.
@@ -2228,21 +2515,22 @@ export interface components {
              */
             ticket?: number;
             /**
-             * @description The reason for a `wait_ended` or `session_ended` event.
+             * @description The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
              *
              *     - `window_passed`: The wait timed out.
-             *     - `released`: The waiter cancelled its wait with a release.
+             *     - `released`: The waiter cancelled its wait with a release, or the holder released the lock.
              *     - `disconnected`: The waiter was disconnected for too long.
              *     - `evicted`: An operator evicted the waiter.
              *     - `key_revoked`: The waiter's API key or licence became invalid.
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
-             *     - `expired`: The session expired.
+             *     - `expired`: The session or the lease expired.
              *     - `closed`: The session was closed.
              *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
+             *     - `force_released`: The lock was force-released. Only in history records.
              * @enum {string}
              */
-            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed";
+            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed" | "force_released";
             /**
              * Format: int64
              * @description The remaining lease in ms. Set on `held` events.
@@ -3019,6 +3307,63 @@ export interface components {
             forecast: number | null;
             /** @description The earlier periods that had any usage. */
             previous: components["schemas"]["PastUsage"][];
+        };
+        /** @description An edge of the wait-for graph: `waiter` waits for the lock `key`, and `blocker` is in its way. */
+        WaitEdge: {
+            /** @description The lock key. */
+            key: string;
+            /**
+             * Format: int64
+             * @description The number of edges that lead to this edge from the start of its chain or cycle.
+             */
+            depth: number;
+            /** @description The waiting request. Absent at depth 0 of a chain. */
+            waiter?: components["schemas"]["WaitParty"];
+            /** @description A holder of the lock, or an earlier waiter that cannot be overtaken. */
+            blocker: components["schemas"]["WaitParty"];
+        };
+        /** @description A grant (with `fencingToken`) or a waiting request (with `ticket`) in the wait-for graph. */
+        WaitParty: {
+            /**
+             * @description `shared` for a shared lock; absent otherwise.
+             * @enum {string}
+             */
+            mode?: "shared";
+            /**
+             * Format: int32
+             * @description Set for a semaphore: the number of permits requested or held.
+             */
+            permits?: number;
+            /**
+             * Format: int32
+             * @description Set for a semaphore: its total number of permits.
+             */
+            limit?: number;
+            /**
+             * Format: int64
+             * @description Set for a grant: its fencing token.
+             */
+            fencingToken?: number;
+            /**
+             * Format: int64
+             * @description Set for a grant: the time since the grant, in ms. Absent for a grant from before cluster
+             *     version 2.
+             */
+            heldFor?: number;
+            /**
+             * Format: int64
+             * @description Set for a waiting request: its sequence number, needed to evict it.
+             */
+            ticket?: number;
+            /**
+             * Format: int64
+             * @description Set for a waiting request: the time spent in the queue so far, in ms.
+             */
+            waited?: number;
+            /** @description The public name of the session, for example `ses_7`. Absent for a lease. */
+            session?: string;
+            /** @description The owner label, if there is one. */
+            owner?: string;
         };
         /** @description A request waiting for a lock. The waiter's uuid is secret and is never included. */
         Waiter: {
@@ -5202,6 +5547,82 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
+    getBlockers: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The blockers, also of a free lock */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Blockers"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    listDeadlocks: {
+        parameters: {
+            query?: {
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The deadlocks */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadlocksPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
     listSessions: {
         parameters: {
             query?: {
@@ -5512,6 +5933,54 @@ export interface operations {
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
+        };
+    };
+    getHistory: {
+        parameters: {
+            query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description Omit the records that ended before this cluster time, in ms. */
+                since?: number;
+                /** @description Omit the records that ended more than this many ms ago. Not allowed with `since`. */
+                last?: number;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of records */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["History"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            403: components["responses"]["LicenceInactiveOrForbidden"];
+            410: components["responses"]["CursorGone"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimitedOrLimitReached"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     getCluster: {
@@ -6061,6 +6530,89 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
+    getBlockersAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The blockers, also of a free lock */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Blockers"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    listDeadlocksAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include the deadlocks of this identity. */
+                identity?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of deadlocks */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadlocksPage"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
     listSessionsAsOperator: {
         parameters: {
             query?: {
@@ -6192,6 +6744,57 @@ export interface operations {
             421: components["responses"]["WrongCluster"];
             429: components["responses"]["RateLimitedOrLimitReached"];
             503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStopping"];
+        };
+    };
+    getHistoryAsOperator: {
+        parameters: {
+            query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description Omit the records that ended before this cluster time, in ms. */
+                since?: number;
+                /** @description Omit the records that ended more than this many ms ago. Not allowed with `since`. */
+                last?: number;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The identity that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of records */
+            200: {
+                headers: {
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["History"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            410: components["responses"]["CursorGone"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
     listAuditEvents: {

@@ -1,0 +1,95 @@
+//! `GET /v1/history` and `/admin/history/{identity}`: the recent grants and waits of locks.
+
+pub(crate) mod contract;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use evermind_lock::command::KeyId;
+use evermind_lock::key_terms::Permission;
+use evermind_lock::names::IdentityId;
+use evermind_lock::table::LockTable;
+use evermind_raft::api::Consistency;
+use http::Response;
+
+use self::contract::{HistoryQuery, history_page};
+use crate::backend::{Backend, Clock};
+use crate::contract::encode::{json_bytes, ok};
+use crate::contract::problem::Problem;
+use crate::request::extract::{IdentityPath, Operator, Query, Reader};
+#[cfg(test)]
+use crate::request::parameters as param;
+use crate::request::respond;
+use crate::request::state::AppState;
+use crate::routes::read::check_terms;
+
+/// Read the recent grants and waits of a lock or a prefix
+///
+/// Each node keeps the history of the whole cluster in memory, back to the node's start at most.
+/// `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
+/// lock, 16 MiB per identity and 32 MiB in total. Metadata, extends, and acquires that were refused
+/// without a wait are not recorded.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/history", operation_id = "getHistory", tag = "reads",
+    params(param::KeyFilter, param::Prefix, param::Period, param::Page),
+    responses((status = 200, description = "A page of records",
+        body = ref("#/components/schemas/History"))),
+    extensions(("x-errors" = json!("InvalidRequest CursorGone"))),
+))]
+pub(crate) async fn own<B: Backend>(
+    Reader(admitted): Reader,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<HistoryQuery>,
+) -> Result<Response<Body>, Problem> {
+    let caller = &admitted.caller;
+    if !evermind_lock::mutant!(HistoryIgnoresScope) {
+        check_terms(caller, Permission::Read, query.key_or_prefix())?;
+    }
+    answer(&state, Some(caller.id), &caller.identity, query).await
+}
+
+/// Read the recent grants and waits of any identity
+///
+/// Returns the same response as `/v1/history`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/history/{identity}", operation_id = "getHistoryAsOperator",
+    params(param::Identity, param::KeyFilter, param::Prefix, param::Period, param::Page),
+    responses((status = 200, description = "A page of records",
+        body = ref("#/components/schemas/History"))),
+    extensions(("x-errors" = json!("InvalidRequest CursorGone"))),
+))]
+pub(crate) async fn any<B: Backend>(
+    _: Operator,
+    IdentityPath(identity): IdentityPath,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<HistoryQuery>,
+) -> Result<Response<Body>, Problem> {
+    answer(&state, None, &identity, query).await
+}
+
+/// Reads a page for the API key `caller`, or for an operator if it is `None`.
+async fn answer<B: Backend>(
+    state: &AppState<B>,
+    caller: Option<KeyId>,
+    identity: &IdentityId,
+    query: HistoryQuery,
+) -> Result<Response<Body>, Problem> {
+    let (history, cluster) = (&state.events.history, &state.events.cluster_id);
+    let payer = caller.map(|_| identity);
+    let reservation = state.pages.reserve_for(payer)?;
+    // After a linearizable read, this node has also applied the entries of any other node's cursor.
+    let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
+    respond::read_table(state, Consistency::Linearizable, check).await??;
+    let now_ms = || state.backend.now_ms(Clock::Current);
+    let mut reading = history.begin(query.resolve(identity, cluster, now_ms())?);
+    let page = loop {
+        let step = || history.step(&mut reading);
+        if let Some(page) = state.time_shares.run(payer, step).await {
+            break page;
+        }
+    };
+    let encode = || json_bytes(&history_page(&page, cluster, now_ms()));
+    let bytes = state.time_shares.run(payer, encode).await;
+    Ok(ok(Body::from(reservation.hold(bytes))))
+}

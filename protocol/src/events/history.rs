@@ -1,0 +1,93 @@
+//! The recent grants and waits of locks.
+
+use serde::{Deserialize, Serialize};
+
+use super::EndReason;
+use crate::share::Share;
+
+/// One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
+/// that end in `Ms` are cluster times, like `clusterMs` of an event.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct HistoryRecord {
+    /// The lock key. A request for several keys has one record for each key.
+    pub key: String,
+    /// The client's owner label, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub owner: Option<String>,
+    /// The fencing token, if the lock was granted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub fencing_token: Option<u64>,
+    /// The waiter's ticket, if the request waited. May be absent if the lock was granted before
+    /// `completeSinceMs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub ticket: Option<u64>,
+    /// The lock mode or the number of semaphore permits that was requested.
+    #[serde(flatten)]
+    pub share: Share,
+    /// The wall-clock time of the record's earliest cluster time, in RFC 3339 format.
+    pub started_at: String,
+    /// The time at which the request joined the queue. Set together with `ticket`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub queued_ms: Option<u64>,
+    /// The time of the grant. Set together with `fencingToken`, except for some grants from before
+    /// cluster version 2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub granted_ms: Option<u64>,
+    /// The time at which an exclusive grant became a shared one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub downgraded_ms: Option<u64>,
+    /// The time at which the grant ended, or the wait ended without a grant. Absent while the
+    /// request holds the lock or waits for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub ended_ms: Option<u64>,
+    /// The reason for the end. Set together with `endedMs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = EndReason::schema))]
+    pub end: Option<EndReason>,
+    /// The time at which the `lockDelay` after an expired lease ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub delay_ended_ms: Option<u64>,
+}
+
+impl HistoryRecord {
+    /// Returns the record's earliest cluster time in ms, which corresponds to `started_at`.
+    pub fn started_ms(&self) -> u64 {
+        (self.queued_ms.or(self.granted_ms).or(self.ended_ms)).unwrap_or_default()
+    }
+}
+
+/// A page of the history of a lock or a prefix. All pages of one listing show the state at the
+/// first page's `eventCursor`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = History))]
+#[serde(rename_all = "camelCase")]
+pub struct HistoryPage {
+    /// The open records by `grantedMs` or else `queuedMs`, and then the ended records by `endedMs`.
+    /// Both are newest first.
+    pub records: Vec<HistoryRecord>,
+    /// The current cluster time in ms: the time of the last log entry, plus the time since the node
+    /// applied that entry.
+    pub cluster_ms: u64,
+    /// The cluster time in ms from which the history is complete: every request that was queued,
+    /// granted or ended at or after this time has a record. Older records may be missing. Of
+    /// several pages, the highest value applies.
+    pub complete_since_ms: u64,
+    /// The wall-clock time of `completeSinceMs`, in RFC 3339 format.
+    pub complete_since: String,
+    /// The `after` parameter of `/v1/events` that yields exactly the events after this history.
+    pub event_cursor: String,
+    /// The `cursor` parameter for the next page, valid on any node. Absent from the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cursor: Option<String>,
+}
