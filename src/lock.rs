@@ -4,6 +4,7 @@ mod admin;
 pub(crate) mod elect;
 mod explain;
 mod force;
+mod history;
 pub(crate) mod owner;
 pub(crate) mod run;
 mod share;
@@ -103,6 +104,7 @@ enum Command {
         #[command(flatten)]
         scope: admin::Scope,
     },
+    History(history::Args),
     /// List the clients waiting for a lock
     Waiters(admin::Waiters),
     Break(force::Args),
@@ -227,7 +229,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }
         | Command::Release { common, .. } => (common.connection.client()?, common.json),
-        Command::List { scope, .. } => (scope.client()?, scope.json),
+        Command::List { scope, .. } | Command::History(history::Args { scope, .. }) => {
+            (scope.client()?, scope.json)
+        }
         Command::Waiters(admin::Waiters { target, .. })
         | Command::Evict(admin::Evict { target, .. })
         | Command::Limit(admin::Limit { target, .. }) => {
@@ -302,6 +306,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             }
             (response.body, show::table(&response.value.locks))
         }
+        Command::History(args) => return history::list(client, args).await,
         Command::Waiters(args) => return admin::waiters(client, args).await,
         Command::Evict(args) => return admin::evict(client, args).await,
         Command::Limit(args) => return admin::set_limit(client, args).await,

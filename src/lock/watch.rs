@@ -1,12 +1,14 @@
 //! `evermind lock watch`: streams lock events.
 
+mod past;
+
 use std::process::ExitCode;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use evermind_client::{Client, EventType, LockEvent, Watch};
 use evermind_process::exit::Failure;
 use evermind_process::say;
-use humantime::format_rfc3339_seconds;
+use humantime::{format_rfc3339_seconds, parse_duration};
 
 use super::admin::shown;
 use crate::cli::admin_connection::AdminToken;
@@ -34,6 +36,11 @@ pub(super) struct Args {
     /// only if events were missed
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
+    /// Start with the events of this period, for example 10m, instead of the current holders. Past
+    /// events come from the history, which has no metadata, cursors, extends, limits or sessions
+    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(conflicts_with_all = ["snapshot", "after", "all_identities"])]
+    since: Option<Duration>,
     /// Watch the locks of all identities; authenticates with the admin token instead of an API key
     #[arg(long)]
     all_identities: bool,
@@ -66,14 +73,29 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
 }
 
 async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
-    let mut events = client.watch(Watch {
+    let mut watch = Watch {
         key: args.key.clone(),
         prefix: args.prefix.clone(),
         types: args.types.iter().cloned().map(EventType::from).collect(),
         snapshot: args.snapshot || (!args.all_identities && args.types.is_empty()),
         after: args.after.clone(),
         is_operator: args.all_identities,
-    });
+    };
+    if let Some(last) = args.since {
+        let read = past::read(client, args.key.as_deref(), &args.prefix, last);
+        let (events, cursor) = read.await.map_err(to_failure)?;
+        watch.after = Some(cursor);
+        for (time, event) in events {
+            if watch.types.is_empty() || watch.types.contains(&event.kind) {
+                output::line(&if args.json {
+                    serde_json::to_string(&event).expect("an event is valid JSON")
+                } else {
+                    text(&event, time)
+                })?;
+            }
+        }
+    }
+    let mut events = client.watch(watch);
     loop {
         let event = progress::next_item(client, events.next()).await;
         let event = event.map_err(to_failure)?;
@@ -88,12 +110,12 @@ async fn print(args: &Args, client: &Client) -> Result<(), Failure> {
         output::line(&if args.json {
             event.body
         } else {
-            text(&event.value)
+            text(&event.value, SystemTime::now())
         })?;
     }
 }
 
-fn text(event: &LockEvent) -> String {
+fn text(event: &LockEvent, time: SystemTime) -> String {
     let LockEvent {
         kind,
         identity,
@@ -102,7 +124,7 @@ fn text(event: &LockEvent) -> String {
         owner,
         ..
     } = event;
-    let time = format_rfc3339_seconds(SystemTime::now());
+    let time = format_rfc3339_seconds(time);
     if matches!(kind, EventType::Progress | EventType::Lagged) {
         return format!("{time}  {kind}");
     }

@@ -104,6 +104,50 @@ fn every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
 }
 
 #[test]
+fn past_events_lead_into_live_events_without_a_gap_or_a_duplicate() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    let cycle = || {
+        let request = json!({ "key": "report", "uuid": "u", "owner": "ann", "lease": 60_000 });
+        let token = client.acquire(&request).token();
+        let release = json!({ "key": "report", "uuid": "u" });
+        assert_eq!(client.post("/lock/release", &release).status, 200);
+        token
+    };
+    let mut tokens = vec![cycle(), cycle()];
+    // The lock keeps changing while the command reads the history and connects.
+    let watcher = watch(&cluster, &["report", "--since", "10m"]);
+    tokens.extend((0..30).map(|_| cycle()));
+    let mut seen = vec![next(&watcher)];
+    tokens.push(cycle());
+    seen.extend((1..2 * tokens.len()).map(|_| next(&watcher)));
+    for (pair, token) in seen.chunks(2).zip(&tokens) {
+        for (event, kind) in pair.iter().zip(["granted", "released"]) {
+            let found = json!([event["type"], event["fencingToken"], event["owner"]]);
+            assert_eq!(found, json!([kind, token, "ann"]));
+        }
+    }
+    assert!(seen[0]["cursor"].is_null() && seen.last().unwrap()["cursor"].is_string());
+
+    let history = Running::start(cluster.command(&["lock", "history", "report", "--limit", "1"]));
+    let [header, row, _, reach] = [(); 4].map(|()| history.line(SOON).unwrap());
+    let [header, row] = [&header, &row].map(|line| line.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(header.join(" "), "STARTED TOKEN WAITED HELD STATE OWNER");
+    let token = tokens.last().unwrap().to_string();
+    assert_eq!([row[1], row[4], row[5]], [&token, "released", "ann"]);
+    let age = humantime::parse_rfc3339(row[0]).unwrap().elapsed();
+    assert!(age.unwrap_or_default() < 20 * SOON, "{row:?}");
+    assert!(reach.starts_with("complete since 20"), "{reach}");
+
+    // Time passes although the idle cluster writes nothing.
+    let now_ms = || client.get("/v1/history?limit=1").number("clusterMs");
+    let before_ms = now_ms();
+    until("time has passed", SOON, || {
+        (now_ms() > before_ms).then_some(())
+    });
+}
+
+#[test]
 fn the_operator_sees_the_locks_of_every_identity() {
     let cluster = TestCluster::start();
     let watcher = watch(&cluster, &["--all-identities"]);
