@@ -22,6 +22,7 @@ const SCRIPTS: &[&str] = &[
     "build",
     "check:types",
     "check:lint",
+    "check:console",
     "check:size",
     "check:publint",
     "check:attw",
