@@ -1,0 +1,57 @@
+import { randomUUID } from 'node:crypto';
+
+import { describe, expect, test } from 'vitest';
+
+import { client, shared } from '../harness/shared.ts';
+import { button, rows, useChromium } from './support/browser.ts';
+import { Tenant, admin } from './support/tenant.ts';
+
+describe("the console's licences", () => {
+  const { open } = useChromium();
+
+  test('are created and edited by an operator, whose input survives a refusal', async () => {
+    const name = `team ${randomUUID()}`;
+    const page = await open(shared().adminToken, `licences?q=${encodeURIComponent(name)}`);
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Create licence').click();
+    await dialog.getByLabel('Name').fill(name);
+    await dialog.getByLabel('Quota').fill('1000');
+    await dialog.getByLabel('Expires').fill('2001-01-01');
+    await button(dialog, 'Create licence').click();
+    await dialog.getByRole('alert').filter({ hasText: 'expires' }).waitFor();
+    expect(await dialog.getByLabel('Name').inputValue()).toBe(name);
+    await dialog.getByLabel('Expires').fill('');
+    await button(dialog, 'Create licence').click();
+    expect(await dialog.getByLabel('New licence key').inputValue()).toMatch(/^evl_/);
+    const id = /lic_\d+/.exec((await dialog.getByRole('heading').textContent()) ?? '')?.[0] ?? '';
+    const stored = () => admin('GET', `/admin/licences/${id}`);
+    expect(await stored()).toMatchObject({ name, limit: 1000 });
+    await button(dialog, 'Close').click();
+
+    await page.getByRole('link', { name }).click();
+    await button(page, 'Edit').click();
+    await dialog.getByLabel('Name').fill('renamed');
+    await dialog.getByLabel('Quota').fill('2000');
+    await button(dialog, 'Save licence').click();
+    await page.getByRole('heading', { level: 1, name: 'renamed' }).waitFor();
+    expect(await stored()).toMatchObject({ name: 'renamed', limit: 2000 });
+  });
+
+  test('let a team create an API key, and show the use of its locks', async () => {
+    const { apiKey, licenceKey } = await Tenant.create();
+    const page = await open(apiKey, 'licences');
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Create API key').click();
+    await dialog.getByLabel('Licence key').fill('evl_nobody-has-this');
+    await button(dialog, 'Create API key').click();
+    await dialog.getByRole('alert').filter({ hasText: 'licence' }).waitFor();
+    await dialog.getByLabel('Licence key').fill(licenceKey);
+    await button(dialog, 'Create API key').click();
+    const created = client({ apiKey: await dialog.getByLabel('New API key').inputValue() });
+    expect(await created.acquire({ key: 'new' })).toMatchObject({ acquired: true });
+    await page.reload();
+    await page.getByRole('heading', { name: 'Cost of waits' }).waitFor();
+    await page.getByRole('heading', { name: 'Advice' }).waitFor();
+    await rows(page, 'Busiest locks', 'new').waitFor();
+  });
+});

@@ -1,0 +1,133 @@
+import type { Locator, Page } from 'playwright-core';
+import { describe, expect, test } from 'vitest';
+
+import { shared } from '../harness/shared.ts';
+import { until } from '../harness/until.ts';
+import {
+  button,
+  connection,
+  lane,
+  rows,
+  secretField,
+  show,
+  startRelease,
+  useChromium,
+} from './support/browser.ts';
+import { measured, timed } from './support/size.ts';
+import { Tenant } from './support/tenant.ts';
+
+const KEY = 'reports/nightly';
+
+/** Presses Tab until `target` has the focus, which must be visible. */
+async function tabTo(page: Page, target: Locator): Promise<void> {
+  await target.waitFor();
+  for (let presses = 0; !(await target.evaluate((element) => element.matches(':focus-visible'))); presses++) {
+    expect(presses, 'presses of Tab').toBeLessThan(40);
+    await page.keyboard.press('Tab');
+  }
+}
+
+describe("the console's page of a lock", () => {
+  const { url, blank, open } = useChromium();
+
+  test('shows the queue, evicts a waiter, and force-releases only the chosen grant', async () => {
+    const tenant = await Tenant.create();
+    const page = await open(shared().adminToken, 'locks');
+    await page.getByLabel('Identity').selectOption(tenant.identity);
+    await page.getByText('No locks are held').waitFor();
+    const ann = await tenant.hold(KEY, 'ann@build-7', { job: 'job-4711' });
+    await rows(page, 'Locks', 'ann@build-7').getByRole('link', { name: KEY }).click();
+    await rows(page, 'Holders', 'job-4711').waitFor();
+    const ben = await tenant.queue(KEY, 'ben@build-8');
+    const cat = await tenant.queue(KEY, 'cat@build-9');
+    // The URL names the lock and its identity.
+    await page.reload();
+    await rows(page, 'Queue', 'ben@build-8').waitFor();
+    await button(page, 'Evict cat@build-9').click();
+    await button(page.getByRole('dialog'), 'Evict waiter').click();
+    expect(await cat.outcome).toMatchObject({ code: 'evicted' });
+    await lane(page, 'cat@build-9', 'evicted').waitFor();
+
+    // Nothing is released without a reason.
+    const dialog = await startRelease(page, 'ann@build-7', '');
+    await button(dialog, 'Release lock').click();
+    expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'ann@build-7' });
+
+    // A failed request is reported, and the form keeps its text.
+    await dialog.getByLabel('Reason').fill('it hangs');
+    await page.route(/fencingToken=/, (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }), {
+      times: 1,
+    });
+    await button(dialog, 'Release lock').click();
+    await dialog.getByRole('alert').filter({ hasText: '502' }).waitFor();
+    expect(await dialog.getByLabel('Reason').inputValue()).toBe('it hangs');
+    await button(dialog, 'Release lock').click();
+    const granted = (await ben.outcome) as typeof ann;
+    expect(granted).toMatchObject({ acquired: true });
+    const extended = tenant.client.extend({ key: KEY, uuid: ann.config.uuid, extendBy: 1 });
+    await expect(extended).rejects.toMatchObject({ code: 'force_released' });
+
+    // While the operator types, another client gets the lock. The form does not release that grant.
+    await startRelease(page, 'ben@build-8', 'ben hangs');
+    await tenant.client.release({ key: KEY, uuid: granted.config.uuid });
+    await tenant.hold(KEY, 'dan@build-1');
+    await dialog.getByText('This grant has ended').waitFor();
+    await button(dialog, 'Release lock').click();
+    await dialog.getByRole('alert').waitFor();
+    expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'dan@build-1' });
+    await button(dialog, 'Cancel').click();
+    await button(await startRelease(page, 'dan@build-1', 'dan too'), 'Release lock').click();
+    await page.getByText('Free', { exact: true }).waitFor();
+    await rows(page, 'History', 'ann@build-7').getByText('Force released').waitFor();
+  });
+
+  test('is reached and used with the keyboard alone', async () => {
+    const tenant = await Tenant.create();
+    await Promise.all([tenant.hold(KEY, 'ann@build-7'), tenant.hold('other', 'ben@build-8')]);
+    const page = await blank();
+    const use = async (target: Locator, text = '') => {
+      await tabTo(page, target);
+      await page.keyboard.insertText(text);
+      await page.keyboard.press('Enter');
+    };
+    await page.goto(`${url()}/console/`);
+    await use(secretField(page), tenant.apiKey);
+    await connection(page, 'Live').waitFor();
+    await use(page.getByRole('navigation').getByRole('link', { name: 'Locks' }));
+    await use(page.getByRole('searchbox', { name: 'Search locks' }), 'build-7');
+    await use(page.getByRole('link', { name: KEY }));
+    const release = button(page, 'Force release');
+    await use(release);
+    await page.getByRole('dialog').waitFor();
+    await page.keyboard.press('Escape');
+    await until('the focus returns', () => release.evaluate((element) => element.matches(':focus')));
+    await page.locator('dialog').waitFor({ state: 'detached' });
+    await use(release);
+    await use(page.getByLabel('Reason'), 'it hangs');
+    await page.getByText('Free', { exact: true }).waitFor();
+    expect(await tenant.client.getLock(KEY)).toBeNull();
+  });
+
+  test('names a deadlock of two sessions, and not a plain wait', async () => {
+    const tenant = await Tenant.create();
+    const ann = await tenant.holdInSession('a', 'ann');
+    const ben = await tenant.holdInSession('b', 'ben');
+    await tenant.queue('b', 'ann', ann);
+    const page = await open(tenant.apiKey, 'lock?key=b');
+    const deadlock = page.getByRole('alert').filter({ hasText: 'Deadlock' });
+    await page.getByText('No holder waits for another lock').waitFor();
+    expect(await page.getByText('Deadlock').count()).toBe(0);
+    await show(page, '', 'Overview');
+    await rows(page, 'Most contended locks', 'Contended').waitFor();
+    expect(await page.getByText('Deadlock').count()).toBe(0);
+
+    const ms = await timed(() => Promise.all([tenant.queue('a', 'ben', ben), deadlock.waitFor()]));
+    measured('a deadlock is named', ms, 5_000);
+    await show(page, 'lock?key=b', 'b');
+    await deadlock.getByText(/ann.* waits for b,\s+held by ben/).waitFor();
+    await deadlock.getByText(/ben.* waits for a,\s+held by ann/).waitFor();
+    await button(deadlock, 'Break the deadlock').click();
+    await button(page.getByRole('dialog'), 'Evict waiter').click();
+    await deadlock.waitFor({ state: 'detached' });
+  });
+});
