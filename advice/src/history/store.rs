@@ -133,7 +133,7 @@ impl Store {
             match id {
                 Open::Wait(ticket) => (record.ticket, record.queued) = (ticket, now),
                 Open::Grant(token) => {
-                    (record.token, record.granted) = (NonZeroU64::new(token), now)
+                    (record.token, record.granted) = (NonZeroU64::new(token), now);
                 }
             }
             if let LockChange::Granted(_, Some(ticket)) = event.change {

@@ -128,7 +128,8 @@ fn merged_gaps_cover_every_evicted_key() {
     let mut gaps = Gaps::default();
     gaps.add("team", 9_000);
     let key = |number: u64| format!("x/{}{}", number * 7_919 % 1_000, "é".repeat(30));
-    for number in 1..=500 {
+    // The latest times come first, so that only a merge can carry them over.
+    for number in (1..=500).rev() {
         gaps.add(&key(number), number);
     }
     for number in 1..=500 {
