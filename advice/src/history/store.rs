@@ -29,7 +29,7 @@ pub struct LastEntry {
     pub wall_ms: u64,
 }
 
-/// Identifies an open record among those of its lock.
+/// Identifies an open record within its lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Open {
     /// The grant with this fencing token.
