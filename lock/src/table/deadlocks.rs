@@ -19,9 +19,10 @@ mod view;
 
 pub use view::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
 
-/// Maximum grants and waits that one search for deadlocks reads.
-const SEARCH_STEPS_MAX: usize = 16_384;
-/// Maximum grants and waits that are read for one chain.
+/// The budget of one search for deadlocks: 8,192 grants, or 2,048 waits. No entry is applied during
+/// a search, so it must not take longer than an entry may.
+const SEARCH_STEPS_MAX: usize = 8_192;
+/// The budget of one chain.
 const CHAIN_STEPS_MAX: usize = 4_096;
 
 impl LockTable {

@@ -174,10 +174,10 @@ fn a_prefix_hides_the_other_locks() {
 fn a_search_that_reaches_its_bound_reports_that_and_hides_no_other_tenant() {
     // A line of sessions, each waiting for the next one's lock and for 63 free locks.
     let mut log = after("s1 in/a; s2 in/b; s1 in/b; s2 in/a");
-    for number in 100..400 {
+    for number in 100..150 {
         acquire(&mut log, &format!("s{number}"), &format!("h{number}"), "");
     }
-    for number in 100..399 {
+    for number in 100..149 {
         let free: Vec<_> = (0..63).map(|key| format!("k{number}/{key}")).collect();
         let keys = format!("h{},{}", number + 1, free.join(","));
         acquire(&mut log, &format!("s{number}"), &keys, "");
@@ -191,6 +191,9 @@ fn a_search_that_reaches_its_bound_reports_that_and_hides_no_other_tenant() {
     assert!(!log.table.deadlocks(&identity(), "").is_complete);
     let found = log.table.blockers(&resource("h101"), "");
     assert!(found.is_truncated && !found.is_complete && found.deadlock.is_none());
+    // The search really stops: it misses a cycle that is longer than its budget.
+    acquire(&mut log, "s149", "h100", "");
+    assert_eq!(log.table.deadlocks(&identity(), "h").count, 0);
     assert_eq!(deadlocks(&log, "in/"), "s2>in/a>s1 s1>in/b>s2");
     assert!(log.table.blockers(&resource("in/a"), "").is_deadlocked);
     let beta = log.table.next_identity_with_waits(Some(&identity()));

@@ -12,6 +12,9 @@ use crate::state::locks::lock::Lock;
 use crate::state::locks::waiter::Waiter;
 use crate::state::sessions::SessionClaim;
 
+/// The steps that each key of a wait costs. A grant costs 1, because it needs no look-up of a key.
+const WAIT_STEPS: usize = 4;
+
 /// A waiter, with one of the keys that it waits for.
 #[derive(Clone)]
 pub(super) struct Wait<'a> {
@@ -138,10 +141,11 @@ impl<'a> Reader<'a> {
         self.live(waits).next()
     }
 
-    /// Keeps the waits that are connected and have not ended. Each of their keys costs a step.
+    /// Keeps the waits that are connected and have not ended.
     fn live(&self, waits: impl Iterator<Item = Wait<'a>>) -> impl Iterator<Item = Wait<'a>> {
         let state = self.state;
-        let paid = waits.take_while(|wait| self.spend(wait.waiter.key_count() as usize));
+        let cost = |wait: &Wait<'_>| WAIT_STEPS * wait.waiter.key_count() as usize;
+        let paid = waits.take_while(move |wait| self.spend(cost(wait)));
         paid.filter(move |Wait { waiter, .. }| {
             let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
             waiter.ends_ms() >= state.now_ms
