@@ -1,0 +1,123 @@
+// The recent and the live events of an identity.
+
+/** @import { ViewProps } from '../data/types.js' */
+/** @import { Column } from '../ui/table.js' */
+/** @import { Entry, Feed } from './events/feed.js' */
+import { setParams } from '../shell/routes.js';
+import { count, date, duration, plural, time, words } from '../ui/format.js';
+import { html, useState } from '../ui/html.js';
+import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search } from '../ui/parts.js';
+import { Pager, Table } from '../ui/table.js';
+import { KEPT_MAX, useFeed } from './events/feed.js';
+
+const PAGE_SIZE = 50;
+
+/**
+ * The label and the tone of each event type.
+ * @type {Record<string, [string, string]>}
+ */
+const TYPES = {
+  granted: ['Granted', 'ok'],
+  queued: ['Queued', 'info'],
+  released: ['Released', 'neutral'],
+  expired: ['Expired', 'danger'],
+  force_released: ['Force-released', 'danger'],
+  wait_ended: ['Wait ended', 'warn'],
+  session_ended: ['Session ended', 'neutral'],
+  downgraded: ['Downgraded', 'neutral'],
+  delay_ended: ['Delay ended', 'neutral'],
+  limit_changed: ['Limit changed', 'info'],
+};
+
+/** The types of the filter "Problems". */
+const PROBLEMS = ['expired', 'force_released', 'wait_ended'];
+
+/** @type {Record<string, string>} */
+const REASONS = { window_passed: 'timed out', released: 'cancelled' };
+
+/** @param {Entry} entry */
+function describe({ type, reason, heldMs, waitedMs, mode, permits, limit }) {
+  const isRequest = type === 'granted' || type === 'queued';
+  const parts = [
+    reason && (REASONS[reason] ?? words(reason)),
+    heldMs !== undefined && `held for ${duration(heldMs)}`,
+    waitedMs !== undefined && `waited ${duration(waitedMs)}`,
+    isRequest && mode,
+    isRequest && permits && plural(permits, 'permit'),
+    type === 'limit_changed' && `now ${plural(limit ?? 0, 'permit')}`,
+  ];
+  return parts.filter(Boolean).join(', ');
+}
+
+/** @type {Column<Entry>[]} */
+const COLUMNS = [
+  { name: 'Time', width: 's', cell: ({ at }) => html`<time class="mono" title=${date(at)}>${time(at)}</time>` },
+  { name: 'Event', width: 'm', cell: ({ type }) => html`<${Badge} tone=${TYPES[type]?.[1] ?? 'neutral'}>${TYPES[type]?.[0] ?? words(type)}<//>` },
+  { name: 'Lock', cell: ({ key }) => key && html`<${LockLink} name=${key} />` },
+  { name: 'Owner', cell: ({ owner }) => html`<${Owner} name=${owner} />` },
+  { name: 'Details', cell: (entry) => describe(entry) && html`<span class="muted" title=${describe(entry)}>${describe(entry)}</span>` },
+  { name: 'Token', numeric: true, cell: ({ fencingToken }) => fencingToken && html`<span class="mono muted">${fencingToken}</span>` },
+];
+
+/** @param {ViewProps} props */
+export function Events({ visitor, identity, params }) {
+  const text = params.get('q') ?? '';
+  const type = params.get('type') ?? '';
+  const needle = text.trim().toLowerCase();
+  const matches = (/** @type {Entry} */ entry) =>
+    (!type || (type === 'problems' ? PROBLEMS.includes(entry.type) : entry.type === type)) &&
+    (!needle || `${entry.key ?? ''}\n${entry.owner ?? ''}`.toLowerCase().includes(needle));
+  const feed = useFeed(visitor.operator ? identity : undefined, matches);
+  const [paused, setPaused] = useState(/** @type {Feed | undefined} */ (undefined));
+  const [page, setPage] = useState(0);
+
+  const { entries, completeSince } = paused ?? feed;
+  const rows = entries?.filter(matches);
+  const newest = entries?.[0]?.number ?? 0;
+  const missed = feed.entries?.filter((entry) => entry.number > newest && matches(entry)).length ?? 0;
+  const filter = (/** @type {Record<string, string>} */ change) => {
+    setPage(0);
+    setParams(change);
+  };
+  const toggle = () => {
+    setPage(0);
+    setPaused(paused ? undefined : feed);
+  };
+  // New events would push the rows of an older page along.
+  const turn = (/** @type {number} */ to) => {
+    setPaused(paused ?? feed);
+    setPage(to);
+  };
+  const empty =
+    needle || type
+      ? html`<${Empty} title="No event matches">Matching events appear here as they happen.<//>`
+      : html`<${Empty} title="No events yet">Grants, waits and releases appear here as they happen.<//>`;
+
+  return html`
+    <${Page} title="Events" subtitle="Grants, waits and releases, newest first.">
+      <${Failed} error=${feed.error} />
+      <div class="toolbar">
+        <${Search} label="Search events" placeholder="Lock or owner" value=${text} onInput=${(/** @type {string} */ q) => filter({ q })} />
+        <select aria-label="Event type" value=${type} onChange=${(/** @type {Event & { target: HTMLSelectElement }} */ event) => filter({ type: event.target.value })}>
+          <option value="">All events</option>
+          <option value="problems">Problems only</option>
+          ${Object.entries(TYPES).map(([value, [label]]) => html`<option value=${value}>${label}</option>`)}
+        </select>
+        <span class="playback">
+          ${paused && html`<span class="muted">${missed < KEPT_MAX ? plural(missed, 'new event') : `${count(KEPT_MAX)}+ new events`}</span><${Badge} tone="warn">Paused<//>`}
+          <button class=${paused ? 'primary' : undefined} disabled=${!entries} onClick=${toggle}>${paused ? 'Resume' : 'Pause'}</button>
+        </span>
+      </div>
+      <div class="events">
+        <${Card} flush>
+          <${Table} steady label="Events" columns=${COLUMNS} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} rowKey=${(/** @type {Entry} */ entry) => entry.number} empty=${empty} />
+          <${Pager} page=${page} size=${PAGE_SIZE} total=${rows?.length ?? 0} onPage=${turn} />
+        <//>
+      </div>
+      ${completeSince !== undefined &&
+      html`<p class="footnote">
+        Grants and waits are complete since ${date(completeSince)}. This view keeps ${count(KEPT_MAX)} events; a lock's page may reach further back.
+      </p>`}
+    <//>
+  `;
+}

@@ -1,0 +1,209 @@
+// The dialogs that create and change licences and API keys.
+
+/** @import { Schemas } from '../../data/types.js' */
+import { call } from '../../data/api.js';
+import { Field, FormDialog, toast } from '../../ui/dialog.js';
+import { plural } from '../../ui/format.js';
+import { html, useRef, useState } from '../../ui/html.js';
+import { Alert } from '../../ui/parts.js';
+
+/** @typedef {{ onChanged: () => void, onClose: () => void }} Callbacks */
+/** @typedef {Callbacks & { licence: Schemas['Licence'] }} Props */
+
+const PERMISSIONS = [
+  ['acquire', 'Acquire, extend and release locks'],
+  ['read', 'Read locks, events and sessions'],
+  ['force', 'Force releases, evict waiters and close sessions'],
+];
+
+/** Returns the text of a field, or undefined if it is empty. */
+const text = (/** @type {FormData} */ form, /** @type {string} */ name) => String(form.get(name) ?? '') || undefined;
+const quota = (/** @type {FormData} */ form) => (text(form, 'limit') ? Number(text(form, 'limit')) : null);
+
+/** @param {{ value?: string }} props */
+const Name = ({ value }) => html`<${Field} label="Name"><input name="name" required maxlength="128" autocomplete="off" defaultValue=${value} /><//>`;
+
+/** @param {{ value?: number | null }} props */
+const Quota = ({ value }) => html`
+  <${Field} label="Quota" hint="Acquire attempts in each period. Empty: unlimited.">
+    <input name="limit" type="number" min="0" step="1" max=${Number.MAX_SAFE_INTEGER} defaultValue=${value ?? ''} />
+  <//>
+`;
+
+/** @param {{ value?: string }} props */
+const Expires = ({ value }) => html`
+  <${Field} label="Expires" hint="At the start of this day, in UTC. Empty: never."><input name="expires" type="date" defaultValue=${value} /><//>
+`;
+
+export const LicenceKey = () => html`
+  <${Field} label="Licence key" hint="It was shown when the licence was created.">
+    <input name="licenceKey" type="password" required autocomplete="off" placeholder="evl_…" />
+  <//>
+`;
+
+/**
+ * The state of a dialog that creates a secret. `created` is set once the form has closed, even if
+ * the user closed it while the request was running: the response has the only copy of the secret.
+ * @param {string} path @param {Callbacks} callbacks
+ */
+function useCreation(path, { onChanged, onClose }) {
+  const [created, setCreated] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
+  const response = useRef(Promise.resolve(undefined));
+  return {
+    created,
+    create: (/** @type {object} */ body) => (response.current = call('POST', path, body).finally(onChanged)),
+    finish: () => response.current.then((body) => (body ? setCreated(body) : onClose()), onClose),
+  };
+}
+
+/**
+ * Shows a new secret, which the cluster does not store.
+ * @param {{ title: string, label: string, secret: string, onClose: () => void, children: unknown }} props
+ */
+function Secret({ title, label, secret, onClose, children }) {
+  const input = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const [status, setStatus] = useState('');
+  const copy = async () => {
+    input.current?.select();
+    try {
+      await navigator.clipboard.writeText(secret);
+      setStatus('Copied to the clipboard.');
+    } catch {
+      // Browsers offer the clipboard only over HTTPS and on localhost.
+      setStatus('The key is selected. Copy it with the keyboard.');
+    }
+  };
+  return html`
+    <${FormDialog} title=${title} onClose=${onClose}>
+      <${Alert} tone="warn" title="Copy the key now">It is shown only once.<//>
+      <div class="secret">
+        <textarea ref=${input} class="mono" rows="2" aria-label=${label} readonly value=${secret} onFocus=${() => input.current?.select()} />
+        <button type="button" class="primary" onClick=${copy}>Copy</button>
+        <span role="status" class="muted">${status}</span>
+      </div>
+      ${children}
+    <//>
+  `;
+}
+
+/** @param {Callbacks & { licenceKey?: string }} props `licenceKey` is asked for if it is absent. */
+export function CreateKey({ licenceKey, onChanged, onClose }) {
+  const { created, create, finish } = useCreation('/api-key', { onChanged, onClose });
+  const submit = async (/** @type {FormData} */ form) => {
+    const permissions = form.getAll('permissions');
+    if (permissions.length === 0) throw new Error('Select at least one permission.');
+    const [name, prefix, expires] = ['name', 'prefix', 'expires'].map((field) => text(form, field));
+    await create({ licenceKey: licenceKey ?? text(form, 'licenceKey')?.trim(), name, prefix, expires, permissions });
+  };
+  if (created) {
+    return html`<${Secret} title=${`Created API key ${created.id}`} label="New API key" secret=${created.apiKey} onClose=${onClose}>
+      <p>Clients read it from <code>EVERMIND_API_KEY</code>.</p>
+    <//>`;
+  }
+  return html`
+    <${FormDialog} title="Create API key" submit="Create API key" onSubmit=${submit} onClose=${finish}>
+      ${!licenceKey && html`<${LicenceKey} />`}
+      <${Field} label="Name" hint="Optional. For example, the service that uses the key."><input name="name" maxlength="128" autocomplete="off" /><//>
+      <div class="fields">
+        <${Field} label="Prefix" hint="Only locks that start with it. Empty: all locks."><input name="prefix" maxlength="512" autocomplete="off" /><//>
+        <${Expires} />
+      </div>
+      <fieldset class="choices">
+        <legend>Permissions</legend>
+        ${PERMISSIONS.map(
+          ([value, label]) => html`<label><input type="checkbox" name="permissions" value=${value} defaultChecked=${value !== 'force'} /> ${label}</label>`,
+        )}
+      </fieldset>
+    <//>
+  `;
+}
+
+/** @param {Callbacks} props */
+export function CreateLicence({ onChanged, onClose }) {
+  const { created, create, finish } = useCreation('/admin/licences', { onChanged, onClose });
+  const [wantsKey, setWantsKey] = useState(false);
+  const submit = async (/** @type {FormData} */ form) => {
+    const [name, identity, period, expires] = ['name', 'identity', 'period', 'expires'].map((field) => text(form, field));
+    await create({ name, identity, period, expires, limit: quota(form) });
+  };
+  if (created) {
+    return html`<${Secret} title=${`Created licence ${created.id}`} label="New licence key" secret=${created.licenceKey} onClose=${onClose}>
+      <p>The team needs this licence key to create its API keys.</p>
+      <p><button type="button" onClick=${() => setWantsKey(true)}>Create an API key now</button></p>
+    <//>
+    ${wantsKey && html`<${CreateKey} licenceKey=${created.licenceKey} onChanged=${onChanged} onClose=${() => setWantsKey(false)} />`}`;
+  }
+  return html`
+    <${FormDialog} title="Create licence" submit="Create licence" onSubmit=${submit} onClose=${finish}>
+      <${Name} />
+      <${Field} label="Identity" hint="Licences with the same identity share their locks. Empty: a new identity.">
+        <input name="identity" maxlength="64" pattern=${'[A-Za-z0-9_\\-]+'} title="Letters, digits, _ and -" autocomplete="off" />
+      <//>
+      <div class="fields">
+        <${Quota} />
+        <${Field} label="Period" hint="It cannot be changed later.">
+          <select name="period"><option value="month">Calendar month</option><option value="none">Never reset</option></select>
+        <//>
+      </div>
+      <${Expires} />
+    <//>
+  `;
+}
+
+/** @param {Props} props */
+export function EditLicence({ licence: current, onChanged, onClose }) {
+  const [licence] = useState(current);
+  const expiry = licence.expires?.slice(0, 10);
+  const submit = async (/** @type {FormData} */ form) => {
+    // Only changes are sent: an expiry may have a time of day, or lie in the past.
+    const changes = {
+      ...(text(form, 'name') !== licence.name && { name: text(form, 'name') }),
+      ...(quota(form) !== licence.limit && { limit: quota(form) }),
+      ...(text(form, 'expires') !== expiry && { expires: text(form, 'expires') ?? null }),
+    };
+    if (Object.keys(changes).length === 0) return;
+    await call('PATCH', `/admin/licences/${licence.id}`, changes);
+    toast(`Saved licence ${licence.id}`);
+    onChanged();
+  };
+  return html`
+    <${FormDialog} title="Edit licence" submit="Save licence" onSubmit=${submit} onClose=${onClose}>
+      <${Name} value=${licence.name} /><${Quota} value=${licence.limit} /><${Expires} value=${expiry} />
+    <//>
+  `;
+}
+
+/** @param {Props} props */
+export function RevokeLicence({ licence, onChanged, onClose }) {
+  const submit = async () => {
+    await call('DELETE', `/admin/licences/${licence.id}`);
+    toast(`Revoked licence ${licence.id}`);
+    onChanged();
+  };
+  return html`
+    <${FormDialog} title="Revoke licence" submit="Revoke licence" danger onSubmit=${submit} onClose=${onClose}>
+      <${Alert} tone="danger" title="This cannot be undone">
+        The licence <strong><bdi>${licence.name}</bdi></strong> has ${plural(licence.apiKeys, 'API key')}. Every node refuses its keys from
+        now on, and their waiting requests fail. Held locks stay held until they expire.
+      <//>
+      <${Field} label=${`Type ${licence.id} to confirm`}><input name="id" required pattern=${licence.id} title=${licence.id} autocomplete="off" /><//>
+    <//>
+  `;
+}
+
+/** @param {Props & { apiKey: Schemas['LicenceApiKey'] }} props */
+export function DeleteKey({ licence, apiKey, onChanged, onClose }) {
+  const submit = async () => {
+    await call('DELETE', `/admin/licences/${licence.id}/keys/${apiKey.id}`);
+    toast(`Deleted API key ${apiKey.id}`);
+    onChanged();
+  };
+  return html`
+    <${FormDialog} title="Delete API key" submit="Delete API key" danger onSubmit=${submit} onClose=${onClose}>
+      <p>
+        Every node refuses <strong><bdi>${apiKey.name ?? apiKey.id}</bdi></strong> from now on, and its waiting requests fail. Its locks stay
+        held until they expire. This cannot be undone.
+      </p>
+    <//>
+  `;
+}

@@ -1,0 +1,67 @@
+// The status, the usage and the API keys of a licence.
+
+/** @import { Schemas } from '../../data/types.js' */
+/** @import { Column } from '../../ui/table.js' */
+import { count, date, duration } from '../../ui/format.js';
+import { html } from '../../ui/html.js';
+import { Badge, Empty } from '../../ui/parts.js';
+import { Table } from '../../ui/table.js';
+
+/** @typedef {{ licence: Schemas['Licence'] }} Props */
+/** @typedef {Schemas['LicenceApiKey']} ApiKey */
+
+/** Formats the day of a timestamp in UTC, in which periods and expiry dates are defined. */
+export const day = (/** @type {string} */ at) => new Date(at).toLocaleDateString(undefined, { dateStyle: 'medium', timeZone: 'UTC' });
+
+/** @param {{ at: string | null }} props */
+export const Expiry = ({ at }) => (at ? html`<time title=${date(at)}>${day(at)}</time>` : html`<span class="muted">Never</span>`);
+
+/** @param {Props} props */
+export function Status({ licence: { status, used, limit } }) {
+  if (status === 'revoked') return html`<${Badge} tone="neutral">Revoked<//>`;
+  if (status === 'expired') return html`<${Badge} tone="danger">Expired<//>`;
+  if (limit !== null && used >= limit) return html`<${Badge} tone="danger">Quota used up<//>`;
+  return html`<${Badge} tone="ok">Active<//>`;
+}
+
+/** @param {Props} props */
+export const Usage = ({ licence: { used, limit } }) =>
+  limit === null
+    ? html`<span>${count(used)}<span class="muted">, no quota</span></span>`
+    : html`<span class="gauge stacked">
+        <span>${count(used)} <span class="muted">of ${count(limit)}</span></span>
+        <meter aria-hidden="true" max="1" low="0.8" high="0.999" optimum="0" value=${limit ? used / limit : 1}></meter>
+      </span>`;
+
+/** The last use is recorded about once a minute. */
+function lastUse(/** @type {string} */ at) {
+  const age = Date.now() - Date.parse(at);
+  if (age < 120_000) return 'Just now';
+  return age < 86_400_000 ? `${duration(age - (age % 60_000))} ago` : day(at);
+}
+
+/** @param {{ keys: ApiKey[] | undefined, onDelete?: (key: ApiKey) => void }} props */
+export function Keys({ keys, onDelete }) {
+  /** @type {Column<ApiKey>[]} */
+  const columns = [
+    { name: 'API key', cell: ({ id, name }) => (name ? html`<bdi>${name}</bdi> <span class="mono muted">${id}</span>` : html`<span class="mono">${id}</span>`) },
+    { name: 'Prefix', cell: ({ prefix }) => (prefix ? html`<bdi class="mono">${prefix}</bdi>` : html`<span class="muted">All locks</span>`) },
+    { name: 'Permissions', cell: ({ permissions }) => permissions.join(', ') },
+    { name: 'Last used', width: 'm', cell: ({ lastUsed }) => (lastUsed ? lastUse(lastUsed) : html`<span class="muted">Never</span>`) },
+    {
+      name: 'Expires',
+      width: 'm',
+      cell: ({ expires }) => (expires && Date.parse(expires) < Date.now() ? html`<${Badge} tone="danger">Expired<//>` : html`<${Expiry} at=${expires} />`),
+    },
+  ];
+  if (onDelete) {
+    columns.push({
+      name: 'Actions',
+      actions: true,
+      width: 's',
+      cell: (key) => html`<button class="small" aria-label=${`Delete ${key.id}`} onClick=${() => onDelete(key)}>Delete</button>`,
+    });
+  }
+  const empty = html`<${Empty} title="No API keys">Clients need an API key to acquire locks. Create one with the licence key.<//>`;
+  return html`<${Table} label="API keys" columns=${columns} rows=${keys} rowKey=${(/** @type {ApiKey} */ key) => key.id} empty=${empty} />`;
+}
