@@ -1,6 +1,6 @@
-// Run by `npm run check:lint` in sdk/typescript, which provides ESLint.
+// Run by `npm run check:console` in sdk/typescript, which provides ESLint.
 
-const browser = 'AbortController AbortSignal Event FormData TextDecoder TextDecoderStream URL URLSearchParams addEventListener clearInterval clearTimeout confirm document fetch location prompt removeEventListener setInterval setTimeout';
+const browser = 'AbortController AbortSignal CustomEvent EventTarget FormData ResizeObserver URLSearchParams addEventListener clearTimeout document fetch getComputedStyle history location matchMedia navigator requestAnimationFrame scrollTo setTimeout window';
 
 const rules = [
   'no-cond-assign',
@@ -30,6 +30,6 @@ export default [
   { ignores: ['vendor/'] },
   { rules: Object.fromEntries(rules.map((rule) => [rule, 'error'])) },
   { rules: { eqeqeq: ['error', 'always', { null: 'ignore' }] } },
-  { files: ['app/*.js'], languageOptions: { globals: readonly(browser) } },
+  { files: ['app/**/*.js'], languageOptions: { globals: readonly(browser) } },
   { files: ['docs/*.js'], languageOptions: { globals: readonly('SwaggerUIBundle') } },
 ];

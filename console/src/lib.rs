@@ -7,44 +7,86 @@ use std::borrow::Cow;
 use std::sync::OnceLock;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
 
-/// Embeds a file. Its URL is the file name without the directory and without `.gz`.
+/// Embeds a file. Its URL is its name: the path without the `directory` argument and `.gz`.
 macro_rules! embed {
+    ($name:literal, $media_type:expr) => {
+        embed!("", $name, $media_type)
+    };
     ($directory:literal, $name:literal, $media_type:expr) => {
         (
             $name,
             $media_type,
-            Content::Text(include_str!(concat!("../", $directory, "/", $name))),
+            Content::Text(include_str!(concat!("../", $directory, $name))),
         )
     };
     (gzip $directory:literal, $name:literal, $media_type:expr) => {
         (
             $name,
             $media_type,
-            Content::Gzip(include_bytes!(concat!(
-                "../", $directory, "/", $name, ".gz"
-            ))),
+            Content::Gzip(include_bytes!(concat!("../", $directory, $name, ".gz"))),
         )
     };
 }
 
 /// The console, which shows the cluster and its locks. It only uses the documented HTTP API.
 pub static CONSOLE: Site = Site {
-    page: include_str!("../app/page.html"),
+    page: include_str!("../app/index.html"),
     policy: "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     files: &[
-        embed!("app", "api.js", SCRIPT),
-        embed!("app", "app.js", SCRIPT),
-        embed!("app", "audit.js", SCRIPT),
-        embed!("app", "cluster.js", SCRIPT),
-        embed!("app", "events.js", SCRIPT),
-        embed!("app", "licences.js", SCRIPT),
-        embed!("app", "locks.js", SCRIPT),
-        embed!("app", "parts.js", SCRIPT),
-        embed!("app", "style.css", "text/css; charset=utf-8"),
-        embed!("vendor", "htm.js", SCRIPT),
-        embed!("vendor", "preact.js", SCRIPT),
+        embed!("app/data/activity.js", SCRIPT),
+        embed!("app/data/api.js", SCRIPT),
+        embed!("app/data/follow.js", SCRIPT),
+        embed!("app/data/live.js", SCRIPT),
+        embed!("app/data/locks.js", SCRIPT),
+        embed!("app/data/read.js", SCRIPT),
+        embed!("app/main.js", SCRIPT),
+        embed!("app/shell/app.js", SCRIPT),
+        embed!("app/shell/frame.js", SCRIPT),
+        embed!("app/shell/login.js", SCRIPT),
+        embed!("app/shell/routes.js", SCRIPT),
+        embed!("app/styles/base.css", STYLE),
+        embed!("app/styles/locks.css", STYLE),
+        embed!("app/styles/pages.css", STYLE),
+        embed!("app/styles/parts.css", STYLE),
+        embed!("app/styles/shell.css", STYLE),
+        embed!("app/ui/dialog.js", SCRIPT),
+        embed!("app/ui/format.js", SCRIPT),
+        embed!("app/ui/html.js", SCRIPT),
+        embed!("app/ui/icon.js", SCRIPT),
+        embed!("app/ui/lock.js", SCRIPT),
+        embed!("app/ui/parts.js", SCRIPT),
+        embed!("app/ui/table.js", SCRIPT),
+        embed!("app/views/audit.js", SCRIPT),
+        embed!("app/views/events.js", SCRIPT),
+        embed!("app/views/events/feed.js", SCRIPT),
+        embed!("app/views/licences/costs.js", SCRIPT),
+        embed!("app/views/licences/dialogs.js", SCRIPT),
+        embed!("app/views/licences/index.js", SCRIPT),
+        embed!("app/views/licences/licence.js", SCRIPT),
+        embed!("app/views/licences/list.js", SCRIPT),
+        embed!("app/views/licences/parts.js", SCRIPT),
+        embed!("app/views/licences/team.js", SCRIPT),
+        embed!("app/views/lock/actions.js", SCRIPT),
+        embed!("app/views/lock/index.js", SCRIPT),
+        embed!("app/views/lock/requests.js", SCRIPT),
+        embed!("app/views/lock/tables.js", SCRIPT),
+        embed!("app/views/lock/timeline.js", SCRIPT),
+        embed!("app/views/lock/why.js", SCRIPT),
+        embed!("app/views/locks/index.js", SCRIPT),
+        embed!("app/views/locks/rows.js", SCRIPT),
+        embed!("app/views/overview/chart.js", SCRIPT),
+        embed!("app/views/overview/charts.js", SCRIPT),
+        embed!("app/views/overview/cluster.js", SCRIPT),
+        embed!("app/views/overview/index.js", SCRIPT),
+        embed!("app/views/sessions.js", SCRIPT),
+        embed!("vendor/hooks.js", SCRIPT),
+        embed!("vendor/htm.js", SCRIPT),
+        embed!("vendor/preact.js", SCRIPT),
+        embed!("vendor/uplot.css", STYLE),
+        embed!(gzip "", "vendor/uplot.js", SCRIPT),
     ],
     version: OnceLock::new(),
 };
@@ -56,10 +98,10 @@ pub static DOCS: Site = Site {
     policy: "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     files: &[
-        embed!("docs", "start.js", SCRIPT),
-        embed!(gzip "vendor/swagger-ui", "favicon-32x32.png", "image/png"),
-        embed!(gzip "vendor/swagger-ui", "swagger-ui-bundle.js", "text/javascript"),
-        embed!(gzip "vendor/swagger-ui", "swagger-ui.css", "text/css"),
+        embed!("docs/", "start.js", SCRIPT),
+        embed!(gzip "vendor/swagger-ui/", "favicon-32x32.png", "image/png"),
+        embed!(gzip "vendor/swagger-ui/", "swagger-ui-bundle.js", "text/javascript"),
+        embed!(gzip "vendor/swagger-ui/", "swagger-ui.css", "text/css"),
     ],
     version: OnceLock::new(),
 };

@@ -54,8 +54,9 @@ pub(crate) async fn page(request: Request<Body>) -> Response<Body> {
 
 pub(crate) async fn file(request: Request<Body>) -> Result<Response<Body>, Problem> {
     let site = site(&request);
-    let name = request.uri().path().rsplit('/').next().unwrap_or_default();
-    let Some(file) = site.file(name) else {
+    // The path is `/SITE/NAME`, and a name can contain slashes.
+    let name = request.uri().path().splitn(3, '/').nth(2);
+    let Some(file) = name.and_then(|name| site.file(name)) else {
         return Err(not_found().await);
     };
     let mut response = respond(file);

@@ -17,7 +17,7 @@ const ABOUT: [&str; 10] = [
     "/console",
     "/console/",
     "/console/session",
-    "/console/{file}",
+    "/console/{*file}",
     "/openapi.json",
     "/docs",
     "/docs/",

@@ -1,0 +1,199 @@
+// The live store: the locks of one identity, their recent activity, deadlocks and the cluster.
+
+import { useEffect, useState } from '../ui/html.js';
+import { ACTIVITY_MS, Activity } from './activity.js';
+import { get, pause, query } from './api.js';
+import { follow } from './follow.js';
+import { applyEvent, listLocks } from './locks.js';
+
+/** @import { Failure } from './api.js' */
+/** @import { LiveLock, Schemas, Visitor } from './types.js' */
+
+const RENDER_MS = 250;
+const POLL_MS = 2000;
+/** The pages of history from which the charts start. */
+const HISTORY_PAGES_MAX = 3;
+/** The time for which the leader's report is preferred. Only the leader reports on the members. */
+const LEADER_REPORT_MS = 15_000;
+
+class Live {
+  /** @type {Visitor} */
+  visitor = {};
+  identity = '';
+  /** @type {'Connecting' | 'Live' | 'Reconnecting'} */
+  status = 'Connecting';
+  /** @type {Failure | undefined} */
+  error;
+  isLoaded = false;
+  /** True if the identity has more locks than the browser tracks. */
+  isPartial = false;
+  /** @type {Map<string, LiveLock>} */
+  locks = new Map();
+  activity = new Activity();
+  /** @type {Schemas['DeadlocksPage'] | undefined} */
+  deadlocks;
+  /** @type {Schemas['ClusterStatus'] | undefined} */
+  cluster;
+  /** @type {Set<() => void>} */
+  views = new Set();
+  /** @type {Set<(events: Schemas['LockEvent'][]) => void>} */
+  #listeners = new Set();
+  #end = new AbortController();
+  /** The browser's time minus the cluster time. */
+  #offset = 0;
+  #isDue = false;
+
+  /** @param {Visitor} visitor @param {string} identity */
+  start(visitor, identity) {
+    this.stop();
+    Object.assign(this, { visitor, identity, status: 'Connecting', isLoaded: false, error: undefined });
+    Object.assign(this, { locks: new Map(), activity: new Activity(), deadlocks: undefined });
+    this.#end = new AbortController();
+    const { signal } = this.#end;
+    void this.#repeat(signal, 1000, () => this.#follow(signal));
+    void this.#repeat(signal, 1000, async () => this.activity.trim());
+    void this.#repeat(signal, POLL_MS, async () => {
+      if (!document.hidden) this.deadlocks = await get(this.path('deadlocks'), signal);
+    });
+    let reportedAt = 0;
+    void this.#repeat(signal, POLL_MS, async () => {
+      /** @type {Schemas['ClusterStatus']} */
+      const cluster = await get(`${this.root}/cluster`, signal);
+      const old = this.cluster;
+      if (cluster.role === 'leader') reportedAt = Date.now();
+      else if (old?.role === 'leader' && old.id === cluster.leader && Date.now() - reportedAt < LEADER_REPORT_MS) return;
+      this.cluster = cluster;
+      // Cluster time can step back at a failover.
+      if (old && (old.term !== cluster.term || old.leader !== cluster.leader)) await this.#history({ limit: 1 }, signal);
+    });
+  }
+
+  stop() {
+    this.#end.abort();
+  }
+
+  get root() {
+    return this.visitor.operator ? '/admin' : '/v1';
+  }
+
+  /** Returns the API path of a collection of the identity, such as `locks`. @param {string} name */
+  path = (name) => {
+    if (!this.visitor.operator) return `/v1/${name}`;
+    return `/admin/${name}${name === 'deadlocks' ? '?identity=' : '/'}${encodeURIComponent(this.identity)}`;
+  };
+
+  /** Converts a cluster time to the browser's clock. @param {number} [clusterMs] */
+  wallTime = (clusterMs) => Math.min(Date.now(), (clusterMs ?? Infinity) + this.#offset);
+
+  /** Subscribes to events, and returns the function that unsubscribes. @param {(events: Schemas['LockEvent'][]) => void} listener */
+  onEvents(listener) {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** @param {AbortSignal} signal @param {number} ms @param {() => Promise<void>} step */
+  async #repeat(signal, ms, step) {
+    while (!signal.aborted) {
+      // `#follow` reports an outage for all steps.
+      await step().catch(() => undefined);
+      this.#changed();
+      await pause(ms);
+    }
+  }
+
+  /** @param {import('./types.js').Params} params @param {AbortSignal} signal */
+  async #history(params, signal) {
+    /** @type {Schemas['History']} */
+    const page = await get(this.path('history') + query({ ...params, prefix: this.visitor.prefix }), signal);
+    if (!params.cursor) this.#offset = Date.now() - page.clusterMs;
+    return page;
+  }
+
+  /** Loads everything, then applies events until the cursor is lost. @param {AbortSignal} signal */
+  async #follow(signal) {
+    try {
+      // An API key with a prefix must name it in every read.
+      const { prefix } = this.visitor;
+      // The cursor is taken before the listing, so that no change is missed.
+      const params = { last: ACTIVITY_MS, limit: 1000 };
+      const first = await this.#history(params, signal);
+      const [table, activity] = await Promise.all([listLocks(this.path, prefix, signal), this.#activity(first, params, signal)]);
+      signal.throwIfAborted();
+      Object.assign(this, table, { activity, isLoaded: true });
+      this.#setLive(true);
+      await follow({
+        path: `${this.root}/events`,
+        params: { prefix },
+        after: first.eventCursor,
+        signal,
+        onEvents: (events) => this.#apply(events),
+        onHealth: (isLive) => this.#setLive(isLive),
+      });
+    } catch (error) {
+      const failure = /** @type {Failure} */ (error);
+      if (!signal.aborted) this.#setLive(false, failure.code === 'cursor_gone' ? undefined : failure);
+    }
+  }
+
+  /** @param {Schemas['History']} page @param {object} params @param {AbortSignal} signal */
+  async #activity(page, params, signal) {
+    const activity = new Activity();
+    let sinceMs = 0;
+    for (let pages = 1; ; pages++) {
+      for (const record of page.records) activity.addRecord(record, this.#offset);
+      sinceMs = Math.max(sinceMs, page.completeSinceMs);
+      if (!page.cursor || pages === HISTORY_PAGES_MAX) break;
+      page = await this.#history({ ...params, cursor: page.cursor }, signal);
+    }
+    // Records are ordered by their end, after the open records.
+    if (page.cursor) sinceMs = Math.max(sinceMs, page.records.at(-1)?.endedMs ?? Infinity);
+    activity.since = this.wallTime(sinceMs);
+    return activity;
+  }
+
+  /** @param {Schemas['LockEvent'][]} all */
+  #apply(all) {
+    const events = all.filter(({ identity = this.identity }) => identity === this.identity);
+    for (const event of events) {
+      const at = this.wallTime(event.clusterMs);
+      this.activity.addEvent(event, at, this.locks.get(event.key ?? '')?.waiters.get(event.ticket ?? -1)?.since);
+      if (!applyEvent(this.locks, event, at)) this.isPartial = true;
+    }
+    for (const listener of this.#listeners) listener(events);
+    this.#changed();
+  }
+
+  /** @param {boolean} isLive @param {Failure} [error] */
+  #setLive(isLive, error) {
+    this.status = isLive ? 'Live' : 'Reconnecting';
+    this.error = error;
+    this.#changed();
+  }
+
+  #changed() {
+    if (this.#isDue) return;
+    this.#isDue = true;
+    const render = () => {
+      this.#isDue = false;
+      for (const view of this.views) view();
+    };
+    // A hidden page gets no animation frames, so it does not render.
+    setTimeout(() => requestAnimationFrame(render), RENDER_MS);
+  }
+}
+
+export const live = new Live();
+
+/** Renders the calling component after changes, 1 to 4 times a second. */
+export function useLive() {
+  const [, setVersion] = useState(0);
+  useEffect(() => {
+    const render = () => setVersion((version) => version + 1);
+    live.views.add(render);
+    return () => void live.views.delete(render);
+  }, []);
+  return live;
+}
+
+/** Returns the keys of the locks that are part of a deadlock. */
+export const deadlockedKeys = () => new Set(live.deadlocks?.deadlocks.flatMap(({ cycle }) => cycle.map(({ key }) => key)));

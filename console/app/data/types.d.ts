@@ -1,0 +1,48 @@
+// Types for `tsc --checkJs`. Browsers do not load this file.
+
+import type { components } from '../../../sdk/typescript/packages/sdk/src/generated/schema.js';
+
+export type Schemas = components['schemas'];
+
+/** The logged-in user: an operator, or the holder of an API key. */
+export interface Visitor {
+  operator?: string;
+  identity?: string;
+  prefix?: string;
+  permissions?: string[];
+}
+
+export interface ViewProps {
+  visitor: Visitor;
+  /** The identity of the API key, or the identity that the operator chose. */
+  identity: string;
+  params: URLSearchParams;
+}
+
+/** Content that Preact can render. */
+export type Child = unknown;
+
+export type Tone = 'ok' | 'info' | 'warn' | 'danger' | 'neutral';
+
+export type Params = Record<string, string | number | boolean | null | undefined>;
+
+/** A holder or a waiter. `since` is on the browser's clock, in ms. */
+export interface Party {
+  owner?: string;
+  since?: number;
+  permits?: number;
+}
+
+/** A lock in the live store. */
+export interface LiveLock {
+  key: string;
+  mode?: string;
+  limit?: number;
+  /** By fencing token. */
+  holders: Map<number, Party>;
+  /** By ticket. */
+  waiters: Map<number, Party>;
+  /** The numbers of holders and waiters that the listing counted but did not name. */
+  moreHolders: number;
+  moreWaiters: number;
+}

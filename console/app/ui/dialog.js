@@ -1,0 +1,53 @@
+import { html, useLayoutEffect, useRef, useState } from './html.js';
+import { Failed } from './parts.js';
+
+/** @import { Child } from '../data/types.js' */
+
+const TOAST_MS = 6000;
+
+/**
+ * A modal form. It closes when `onSubmit` succeeds; otherwise it shows the error and keeps the input.
+ * @param {{ title: string, submit?: string, danger?: boolean, onClose: () => void,
+ *   onSubmit?: (form: FormData) => Promise<unknown>, children?: Child }} props
+ */
+export function FormDialog({ title, submit, danger, onSubmit, onClose, children }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  const [state, setState] = useState(/** @type {{ isBusy?: boolean, error?: Error }} */ ({}));
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const close = () => dialog.current?.close();
+  const send = async (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    if (state.isBusy) return;
+    setState({ isBusy: true });
+    try {
+      await onSubmit?.(new FormData(/** @type {HTMLFormElement} */ (event.target)));
+      close();
+    } catch (error) {
+      setState({ error: /** @type {Error} */ (error) });
+    }
+  };
+  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+    <form onSubmit=${send}>
+      <h2>${title}</h2>
+      ${children}
+      <${Failed} error=${state.error} />
+      <div class="actions">
+        <button type="button" onClick=${close}>${onSubmit ? 'Cancel' : 'Close'}</button>
+        ${onSubmit && html`<button class=${danger ? 'primary danger' : 'primary'} aria-disabled=${state.isBusy}>${submit}</button>`}
+      </div>
+    </form>
+  </dialog>`;
+}
+
+/** @param {{ label: string, hint?: Child, children?: Child }} props */
+export const Field = ({ label, hint, children }) => html`
+  <div class="field"><label><span>${label}</span>${children}</label>${hint && html`<small class="muted">${hint}</small>`}</div>
+`;
+
+/** Confirms an action, also to screen readers. @param {string} text */
+export function toast(text) {
+  const note = document.createElement('p');
+  note.textContent = text;
+  document.getElementById('toasts')?.append(note);
+  setTimeout(() => note.remove(), TOAST_MS);
+}

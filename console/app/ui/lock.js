@@ -1,0 +1,40 @@
+// Descriptions of a lock's state, for all views.
+
+import { count } from './format.js';
+import { html } from './html.js';
+import { Alert, Badge, LockLink, Owner } from './parts.js';
+
+/** @import { Child, Schemas } from '../data/types.js' */
+
+/** @param {{ holders: number, waiters: number, isDeadlocked?: boolean }} props */
+export function Status({ holders, waiters, isDeadlocked }) {
+  if (isDeadlocked && waiters > 0) return html`<${Badge} tone="danger">Deadlocked<//>`;
+  if (waiters > 0) return html`<${Badge} tone="warn">Contended<//>`;
+  return holders > 0 ? html`<${Badge} tone="info">Held<//>` : html`<${Badge}>Free<//>`;
+}
+
+/** @param {{ mode?: string, limit?: number }} lock */
+export const kindOf = ({ mode, limit }) => (limit !== undefined ? 'Semaphore' : mode === 'shared' ? 'Shared' : 'Exclusive');
+
+/** Shows a queue's length as a number and as up to 8 marks. @param {{ length: number }} props */
+export const QueueLength = ({ length }) =>
+  length === 0
+    ? html`<span class="muted">–</span>`
+    : html`<span class="queue">${Array.from({ length: Math.min(length, 8) }, () => html`<i />`)}<strong>${count(length)}</strong></span>`;
+
+/** @param {{ party?: Schemas['WaitParty'] }} props */
+export const Party = ({ party }) =>
+  html`<strong><${Owner} name=${party?.owner} /></strong>${party?.session && html` <span class="muted">(${party.session})</span>`}`;
+
+/** @param {{ deadlock: Schemas['Deadlock'], title?: string, children?: Child }} props */
+export const Deadlock = ({ deadlock, title = 'Deadlock: these clients wait for each other', children }) => html`
+  <${Alert} tone="danger" title=${title}>
+    <ul class="cycle">
+      ${deadlock.cycle.map(({ key, waiter, blocker }) => html`<li>
+        <${Party} party=${waiter} /> waits for <${LockLink} name=${key} />,
+        ${blocker.fencingToken === undefined ? ' behind ' : ' held by '}<${Party} party=${blocker} />
+      </li>`)}
+    </ul>
+    ${children}
+  <//>
+`;

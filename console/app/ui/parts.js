@@ -1,0 +1,92 @@
+// Small components that all views use.
+
+import { href } from '../shell/routes.js';
+import { html, useEffect } from './html.js';
+import { Icon } from './icon.js';
+
+/** @import { Child, Tone } from '../data/types.js' */
+
+/** @param {{ title: string, subtitle?: Child, above?: Child, badge?: Child, actions?: Child, children?: Child }} props */
+export function Page({ title, subtitle, above, badge, actions, children }) {
+  useEffect(() => {
+    document.title = `${title} · Evermind`;
+  }, [title]);
+  return html`
+    <div class="page-head">
+      <div>
+        ${above}
+        <div class="page-title"><h1><bdi>${title}</bdi></h1>${badge}</div>
+        ${subtitle && html`<p class="muted">${subtitle}</p>`}
+      </div>
+      ${actions && html`<div class="actions">${actions}</div>`}
+    </div>
+    ${children}
+  `;
+}
+
+/** @param {{ title?: Child, note?: Child, actions?: Child, flush?: boolean, children?: Child }} props */
+export const Card = ({ title, note, actions, flush, children }) => html`
+  <section class="card">
+    ${title &&
+    html`<div class="card-head">
+      <h2>${title}</h2>
+      ${note && html`<span class="muted">${note}</span>`}
+      ${actions && html`<div class="actions">${actions}</div>`}
+    </div>`}
+    <div class=${flush ? 'flush' : 'card-body'}>${children}</div>
+  </section>
+`;
+
+/** @param {{ tone?: Tone, children?: Child }} props */
+export const Badge = ({ tone = 'neutral', children }) =>
+  html`<span class="badge ${tone}"><${Icon} name=${tone} />${children}</span>`;
+
+/** @param {{ label: string, value: Child, note?: Child, tone?: Tone }} props */
+export const Stat = ({ label, value, note, tone }) => html`
+  <div class="stat">
+    <span class="muted">${label}</span>
+    <strong class=${tone}>${tone && html`<${Icon} name=${tone} />`}${value}</strong>
+    ${note && html`<small class="muted">${note}</small>`}
+  </div>
+`;
+
+/** @param {{ items: ([string, Child] | false | undefined)[] }} props */
+export const Facts = ({ items }) => html`
+  <dl class="facts">${items.map((item) => item && html`<div><dt>${item[0]}</dt><dd>${item[1] ?? '–'}</dd></div>`)}</dl>
+`;
+
+/** @param {{ title: string, children?: Child }} props */
+export const Empty = ({ title, children }) =>
+  html`<div class="empty"><strong>${title}</strong>${children && html`<p>${children}</p>`}</div>`;
+
+export const Loading = () =>
+  html`<div class="loading" role="status"><span class="hidden">Loading</span><i /><i /><i /></div>`;
+
+/** Screen readers announce only the tone `danger`. @param {{ tone?: Tone, title?: Child, children?: Child }} props */
+export const Alert = ({ tone = 'info', title, children }) => html`
+  <div class="alert ${tone}" role=${tone === 'danger' ? 'alert' : undefined}>
+    <${Icon} name=${tone === 'warn' || tone === 'info' ? 'notice' : tone} />
+    <div>${title && html`<strong>${title}</strong>`}<div>${children}</div></div>
+  </div>
+`;
+
+/** @param {{ error?: Error, title?: string }} props */
+export const Failed = ({ error, title = 'The request failed' }) =>
+  error ? html`<${Alert} tone="danger" title=${title}>${error.message}<//>` : null;
+
+/** @param {{ label: string, value: string, placeholder?: string, onInput: (text: string) => void }} props */
+export const Search = ({ label, value, placeholder, onInput }) => html`
+  <label class="search">
+    <${Icon} name="search" />
+    <input type="search" aria-label=${label} placeholder=${placeholder ?? label} value=${value} spellcheck=${false}
+      onInput=${(/** @type {{ target: HTMLInputElement }} */ event) => onInput(event.target.value)} />
+  </label>
+`;
+
+/** @param {{ name: string, identity?: string }} props */
+export const LockLink = ({ name, identity }) =>
+  html`<a class="mono" title=${name} href=${href('lock', { key: name, ...(identity && { identity }) })}><bdi>${name}</bdi></a>`;
+
+/** @param {{ name?: string | null }} props */
+export const Owner = ({ name }) =>
+  name ? html`<bdi title=${name}>${name}</bdi>` : html`<span class="muted">unnamed client</span>`;

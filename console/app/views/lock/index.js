@@ -1,0 +1,123 @@
+// The page of one lock.
+
+import { percentile } from '../../data/activity.js';
+import { query } from '../../data/api.js';
+import { useLive } from '../../data/live.js';
+import { useRead } from '../../data/read.js';
+import { href } from '../../shell/routes.js';
+import { count, duration, plural } from '../../ui/format.js';
+import { html, useState } from '../../ui/html.js';
+import { Deadlock, Status, kindOf } from '../../ui/lock.js';
+import { Alert, Failed, Owner, Page, Stat } from '../../ui/parts.js';
+import { Evict, ForceRelease, SetLimit } from './actions.js';
+import { merge, useRequests } from './requests.js';
+import { History, Holders, Queue } from './tables.js';
+import { Timeline } from './timeline.js';
+import { Advice, Why } from './why.js';
+
+/** @import { Schemas, ViewProps } from '../../data/types.js' */
+/** @import { Request } from './requests.js' */
+/** @import { Holder } from './tables.js' */
+/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
+
+const POLL_MS = 2000;
+
+/** Reads the lock, its queue and its blockers. @param {string} key */
+function useLock(key) {
+  const { path } = useLive();
+  /** @type {ReturnType<typeof useRead<Schemas['LockView']>>} */
+  const view = useRead(path('locks') + query({ key }), POLL_MS);
+  /** @type {ReturnType<typeof useRead<Schemas['WaitersPage']>>} */
+  const queue = useRead(path('waiters') + query({ key, limit: 100 }), POLL_MS);
+  /** @type {ReturnType<typeof useRead<Schemas['Blockers']>>} */
+  const blockers = useRead(path('blockers') + query({ key }), POLL_MS);
+  const isFree = view.error?.code === 'lock_not_found';
+  const lock = isFree ? undefined : view.data;
+  /** @type {Holder[] | undefined} */
+  const holders = isFree || lock?.delay !== undefined ? [] : lock && (lock.holders ?? [lock]);
+  const reload = () => [view, queue, blockers].forEach((read) => read.reload());
+  return { lock, holders, readAt: view.at, queue, blockers: blockers.data, error: (isFree ? undefined : view.error) ?? queue.error, reload };
+}
+
+/** @param {{ label: string, times: number[] }} props */
+const Typical = ({ label, times }) => html`<${Stat} label=${label} value=${duration(percentile(times, 0.5))}
+  note=${times.length > 0 ? `longest ${duration(percentile(times, 1))}` : 'No history yet'} />`;
+
+/** @param {ViewProps} props */
+export function Lock({ visitor, params }) {
+  const name = params.get('key') ?? '';
+  const { lock, holders, readAt, queue, blockers, error, reload } = useLock(name);
+  const history = useRequests(name, reload);
+  const [dialog, setDialog] = useState(/** @type {Dialog} */ ({}));
+  const close = () => {
+    setDialog({});
+    reload();
+  };
+  const above = html`<a class="back" href=${href('locks')}>All locks</a>`;
+  if (error && !error.isTransient) return html`<${Page} title=${name || 'Lock'} above=${above}><${Failed} error=${error} /><//>`;
+
+  const now = Date.now();
+  const waiters = queue.data?.waiters;
+  const waiting = (queue.data?.cursor ? lock?.waiting : undefined) ?? waiters?.length ?? lock?.waiting ?? 0;
+  const holding = lock?.holderCount ?? holders?.length ?? 0;
+  /** @type {Request[]} */
+  const current = [
+    ...(holders ?? []).map(({ owner, fencingToken, heldFor = readAt }) => ({ owner, fencingToken, granted: readAt - heldFor })),
+    ...(waiters ?? []).map(({ owner, ticket, waited }) => ({ owner, ticket, queued: queue.at - waited })),
+  ];
+  const requests = history.requests && merge(history.requests, current, history.since ?? 0);
+  const spans = (/** @type {'queued' | 'granted'} */ from, /** @type {'granted' | 'ended'} */ to) =>
+    (requests ?? []).map((request) => (request[to] ?? NaN) - (request[from] ?? NaN)).filter((ms) => ms >= 0);
+
+  // The server lists the 100 oldest holders. The history has the others, without their leases.
+  const later = holders && holding > holders.length
+    ? (requests ?? []).flatMap(({ owner, fencingToken = 0, granted = now, ended }) =>
+        !ended && fencingToken > (holders.at(-1)?.fencingToken ?? 0) ? [{ owner, fencingToken, heldFor: readAt - granted }] : [])
+    : [];
+  const allHolders = holders && [...holders, ...later];
+
+  const canForce = visitor.permissions?.includes('force') ?? true;
+  const first = holders?.[0];
+  const deadlock = blockers?.deadlock;
+  const newest = deadlock?.cycle[0];
+  const permits = holders?.reduce((sum, { permits = 1 }) => sum + permits, 0) ?? 0;
+  const kind = lock && `${kindOf(lock)}${lock.limit === undefined ? ' lock' : holding > (holders?.length ?? 0)
+    ? ` with ${plural(lock.limit, 'permit')}` : `, ${count(permits)} of ${plural(lock.limit, 'permit')} in use`}`;
+  const badge = holders && html`<${Status} holders=${holding} waiters=${waiting} isDeadlocked=${blockers?.deadlocked} />`;
+  const actions = canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`;
+  const why = waiting > 0 && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} />`;
+  // A holder that waits for another lock is the news of the page, so the chain comes first.
+  const isChained = blockers?.chain.some(({ depth }) => depth > 0);
+  return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
+    ${!(holders && waiters) && html`<${Failed} error=${error} />`}
+    ${deadlock && html`<${Deadlock} deadlock=${deadlock} title=${blockers?.deadlocked ? undefined : 'Deadlock: this lock waits behind a cycle'}>
+      <p class="remedy">
+        Evermind does not break a deadlock. It lasts until a wait times out or is evicted, or a lock is released.
+        ${canForce && html`<button class="small" onClick=${() => setDialog({ evict: { ...newest?.waiter, name: newest?.key ?? name } })}>Break the deadlock</button>`}
+      </p>
+    <//>`}
+    ${lock?.delay !== undefined && html`<${Alert} tone="warn" title="Lock delay">
+      The lease of <${Owner} name=${lock.owner} /> has expired. The lock is not granted for another ${duration(lock.delay - (now - readAt))}.
+    <//>`}
+    <div class="stats">
+      <${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
+        note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : 'No holder'} />
+      <${Stat} label="Waiting" value=${count(waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : 'The queue is empty'} />
+      <${Typical} label="Median hold" times=${spans('granted', 'ended')} />
+      <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
+    </div>
+    ${isChained && why}
+    <${Timeline} requests=${requests} since=${history.since} error=${history.error} />
+    <${Holders} rows=${allHolders} total=${holding} age=${now - readAt} onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
+    <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
+      onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
+    ${!canForce && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
+    ${!isChained && why}
+    ${!visitor.operator && html`<${Advice} name=${name} />`}
+    <${History} requests=${requests} />
+    ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
+      isCurrent=${allHolders?.some(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
+    ${dialog.evict && html`<${Evict} ...${dialog.evict} onClose=${close} />`}
+    ${dialog.limit !== undefined && html`<${SetLimit} name=${name} limit=${dialog.limit} onClose=${close} />`}
+  <//>`;
+}

@@ -1,0 +1,51 @@
+// Explains why requests for a lock wait, and how its clients could do better.
+
+import { query } from '../../data/api.js';
+import { useRead } from '../../data/read.js';
+import { duration } from '../../ui/format.js';
+import { html } from '../../ui/html.js';
+import { Party } from '../../ui/lock.js';
+import { Alert, Card, LockLink } from '../../ui/parts.js';
+
+/** @import { Schemas } from '../../data/types.js' */
+
+const INDENT_MAX = 6;
+
+/** @param {{ blockers: Schemas['Blockers'] }} props */
+export function Why({ blockers: { chain, truncated, complete, deadlock } }) {
+  const step = (/** @type {Schemas['WaitEdge']} */ { key, depth, waiter, blocker }) => {
+    const isHolder = blocker.fencingToken !== undefined;
+    const age = isHolder ? blocker.heldFor : blocker.waited;
+    return html`<li class=${waiter && 'nested'} style=${{ marginLeft: `${Math.min(Math.max(depth - 1, 0), INDENT_MAX) * 22}px` }}>
+      ${waiter
+        ? html`which waits for <${LockLink} name=${key} />, ${isHolder ? 'held by ' : 'behind '}`
+        : isHolder ? 'Held by ' : 'Reserved for '}
+      <${Party} party=${blocker} />${isHolder && age !== undefined && ` for ${duration(age)}`}
+    </li>`;
+  };
+  const isPlain = complete && !truncated && chain.every(({ depth, blocker }) => depth === 0 && blocker.fencingToken !== undefined);
+  return html`<${Card} title="Why requests wait">
+    <ul class="chain">${chain.map(step)}</ul>
+    ${!deadlock && html`<p class="muted">
+      ${isPlain
+        ? 'No holder waits for another lock in its session. The queue moves when a holder releases the lock, or its lease expires.'
+        : complete ? 'No deadlock was found.' : 'The search for a deadlock reached its bound, and found none.'}
+    </p>`}
+    ${truncated && html`<p class="muted">The chain is longer than shown.</p>`}
+  <//>`;
+}
+
+/** @param {{ name: string }} props */
+export function Advice({ name }) {
+  /** @type {{ data?: Schemas['LockStatistics'] }} */
+  const { data } = useRead(`/v1/stats/keys${query({ prefix: name, limit: 1000 })}`, 30_000);
+  const advice = data?.keys.find(({ key }) => key === name)?.advice ?? [];
+  if (advice.length === 0) return null;
+  const title = (/** @type {Schemas['LockAdvice']} */ { setting, value }) =>
+    setting === 'key' ? 'Use finer-grained keys' : `Set the ${setting === 'window' ? 'maximum wait' : setting} to ${duration(value)}`;
+  return html`<${Card} title="Advice">
+    ${advice.map((one) => html`<${Alert} title=${title(one)}>
+      ${one.why} <span class="muted">(improves ${one.goal}, ${one.confidence} confidence)</span>
+    <//>`)}
+  <//>`;
+}

@@ -1,0 +1,90 @@
+// The list of locks.
+
+import { deadlockedKeys, useLive } from '../../data/live.js';
+import { LOCKS_MAX, holding, waiting } from '../../data/locks.js';
+import { href, setParams } from '../../shell/routes.js';
+import { count, duration } from '../../ui/format.js';
+import { html, useMemo, useState } from '../../ui/html.js';
+import { QueueLength, Status, kindOf } from '../../ui/lock.js';
+import { Alert, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
+import { Pager, Table } from '../../ui/table.js';
+import { PAGE_SIZE, Rows, firstHolder, search } from './rows.js';
+
+/** @import { LiveLock, ViewProps } from '../../data/types.js' */
+
+/** @param {LiveLock} lock */
+function holder(lock) {
+  if (holding(lock) === 0) return html`<span class="muted">–</span>`;
+  return html`<${Owner} name=${firstHolder(lock)?.owner} />${holding(lock) > 1 && html` <span class="muted">+${count(holding(lock) - 1)}</span>`}`;
+}
+
+/** @param {LiveLock} lock */
+function kind(lock) {
+  if (holding(lock) === 0) return '–';
+  if (lock.limit === undefined || lock.moreHolders > 0) return kindOf(lock);
+  const permits = [...lock.holders.values()].reduce((sum, { permits = 1 }) => sum + permits, 0);
+  return `${count(permits)} of ${count(lock.limit)} permits`;
+}
+
+/** @param {LiveLock} lock */
+function heldFor(lock) {
+  const since = firstHolder(lock)?.since;
+  return since === undefined ? html`<span class="muted">–</span>` : duration(Date.now() - since);
+}
+
+/** @param {ViewProps} props */
+export function Locks({ params }) {
+  const { locks, isLoaded, isPartial } = useLive();
+  const [round, setRound] = useState(0);
+  const [text, status, sort] = [params.get('q') ?? '', params.get('status') ?? '', params.get('sort') ?? '-waiting'];
+  const page = Math.trunc(Number(params.get('page'))) || 0;
+  const change = (/** @type {Record<string, string>} */ changes) => setParams({ ...changes, page: '' });
+
+  const deadlocked = deadlockedKeys();
+  const found = search(locks.values(), text);
+  const contended = found.filter(waiting);
+  const filters = [
+    { id: '', name: 'All', locks: found },
+    { id: 'contended', name: 'Contended', locks: contended },
+    { id: 'deadlocked', name: 'Deadlocked', locks: contended.filter(({ key }) => deadlocked.has(key)) },
+  ];
+  const matches = filters.find(({ id }) => id === status)?.locks ?? found;
+  const rows = useMemo(() => new Rows(matches, sort, page), [locks, text, status, sort, page, round]);
+
+  /** @type {import('../../ui/table.js').Column<LiveLock>[]} */
+  const columns = [
+    { name: 'Lock', sort: 'key', cell: ({ key }) => html`<${LockLink} name=${key} />` },
+    {
+      name: 'Status',
+      width: 'm',
+      cell: (lock) => html`<${Status} holders=${holding(lock)} waiters=${waiting(lock)} isDeadlocked=${deadlocked.has(lock.key)} />`,
+    },
+    { name: 'Holder', sort: 'owner', width: 'l', cell: holder },
+    { name: 'Mode', width: 'm', cell: (lock) => html`<span class="muted">${kind(lock)}</span>` },
+    { name: 'Held for', sort: 'held', numeric: true, width: 's', cell: heldFor },
+    { name: 'Waiting', sort: 'waiting', numeric: true, width: 's', cell: (lock) => html`<${QueueLength} length=${waiting(lock)} />` },
+  ];
+  const open = text.trim() && html`<a href=${href('lock', { key: text.trim() })}>Open the lock <bdi class="mono">${text.trim()}</bdi></a>`;
+  const empty = text || status
+    ? html`<${Empty} title="No lock matches">The list has only locks that are held or awaited. ${open}<//>`
+    : html`<${Empty} title="No locks are held">Try <code>evermind lock run demo -- sleep 60</code>, and it appears here.<//>`;
+  const actions = html`<button onClick=${() => setRound(round + 1)}>Sort again</button>`;
+  return html`<${Page} title="Locks" subtitle="Live. Rows keep their place." actions=${actions}>
+    ${isPartial && html`<${Alert} tone="warn" title="The list is incomplete">
+      The console tracks up to ${count(LOCKS_MAX)} locks. Search for the full key to open any other lock.
+    <//>`}
+    <div class="toolbar">
+      <${Search} label="Search locks" placeholder="Search keys and owners" value=${text} onInput=${(/** @type {string} */ q) => change({ q })} />
+      <div class="segmented" role="group" aria-label="Status">
+        ${filters.map(({ id, name, locks }) => html`<button aria-pressed=${id === status} onClick=${() => change({ status: id })}>
+          ${name} <span class="tally">${count(locks.length)}</span>
+        </button>`)}
+      </div>
+    </div>
+    <div class="lock-list"><${Card} flush>
+      <${Table} steady label="Locks" columns=${columns} rows=${isLoaded ? rows.update(matches, locks) : undefined}
+        rowKey=${(/** @type {LiveLock} */ lock) => lock.key} empty=${empty} sort=${sort} onSort=${(/** @type {string} */ sort) => change({ sort })} />
+      <${Pager} page=${rows.page} size=${PAGE_SIZE} total=${matches.length} onPage=${(/** @type {number} */ page) => setParams({ page: page || '' })} />
+    <//></div>
+  <//>`;
+}

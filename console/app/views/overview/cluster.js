@@ -1,0 +1,97 @@
+// The cluster's health and members.
+
+import { call } from '../../data/api.js';
+import { FormDialog, toast } from '../../ui/dialog.js';
+import { count, duration, plural } from '../../ui/format.js';
+import { html, useState } from '../../ui/html.js';
+import { Badge, Card, Stat } from '../../ui/parts.js';
+import { Table } from '../../ui/table.js';
+
+/** @import { Schemas, Tone } from '../../data/types.js' */
+/** @typedef {Schemas['ClusterStatus']} Cluster */
+/** @typedef {Schemas['Member']} Member */
+
+/** A member that has been silent for this long counts as down. */
+const SILENCE_MS = 3000;
+
+/** @param {Member} member */
+const nameOf = ({ name, id }) => name || `node-${id}`;
+
+/** @param {Cluster} cluster @returns {[Tone, string, string]} */
+function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled, members }) {
+  if (leader === null) return ['danger', 'No leader', 'Locks cannot be granted'];
+  if (diskStalled) return ['danger', 'Disk stalled', `On node ${id}`];
+  if (holdOffMs > 0) return ['warn', 'Holding off', `No grants for ${duration(holdOffMs)}`];
+  if (healthy === null) return ['ok', 'Available', `Node ${leader} is the leader`];
+  const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
+  return [healthy ? 'ok' : 'warn', healthy ? 'Healthy' : 'Degraded', members.length === 1 ? 'A single node' : spare];
+}
+
+/** @param {{ cluster?: Cluster, isReachable: boolean }} props */
+export function Health({ cluster, isReachable }) {
+  const isKnown = cluster && (isReachable || cluster.leader === null);
+  const [tone, value, note] = isKnown ? health(cluster) : ['neutral', 'Unknown', 'Waiting for a response'];
+  return html`<${Stat} label="Cluster" tone=${tone} value=${value} note=${note} />`;
+}
+
+/** @param {Member} member @param {Cluster} cluster */
+function role({ id, voter, wanted, silenceMs }, { leader }) {
+  if (id === leader) return html`<${Badge} tone="ok">Leader<//>`;
+  if ((silenceMs ?? 0) >= SILENCE_MS) return html`<${Badge} tone="danger">Down<//>`;
+  if (wanted === 'leaving') return html`<${Badge} tone="warn">Leaving<//>`;
+  if (!voter && wanted === 'voter') return html`<${Badge} tone="warn">Joining<//>`;
+  return html`<${Badge}>${voter ? 'Follower' : 'Learner'}<//>`;
+}
+
+/** @param {{ onClose: () => void }} props */
+function JoinToken({ onClose }) {
+  const [token, setToken] = useState('');
+  const [isAsking, setAsking] = useState(true);
+  const create = async () => setToken((await call('POST', '/admin/cluster/tokens', {})).token);
+  return isAsking
+    ? html`<${FormDialog} key="ask" title="Create a join token" submit="Create token" onSubmit=${create} onClose=${() => (token ? setAsking(false) : onClose())}>
+        <p>The token admits one new node to the cluster.</p>
+      <//>`
+    : html`<${FormDialog} key="show" title="Join token" onClose=${onClose}>
+        <p>Start the new node with this token. It is shown only once.</p><pre>${token}</pre>
+      <//>`;
+}
+
+/** @param {{ cluster?: Cluster, isOperator: boolean }} props */
+export function Members({ cluster, isOperator }) {
+  const [dialog, setDialog] = useState(/** @type {Member | 'token' | undefined} */ (undefined));
+  const close = () => setDialog(undefined);
+  const lead = async (/** @type {Member} */ member) => {
+    await call('POST', '/admin/cluster/leader', { node: member.id });
+    toast(`The leadership was transferred to ${nameOf(member)}.`);
+  };
+  /** @type {import('../../ui/table.js').Column<Member>[]} */
+  const columns = [
+    { name: 'Node', cell: (member) => html`${nameOf(member)} <span class="muted">id ${member.id}</span>` },
+    { name: 'Role', cell: (member) => cluster && role(member, cluster) },
+    { name: 'Address', cell: ({ http, region }) => html`<span class="mono">${http || '–'}</span>${region && html` <span class="muted">${region}</span>`}` },
+    { name: 'Version', cell: ({ version }) => version || '–' },
+    { name: 'Lag (entries)', numeric: true, width: 'm', cell: ({ lag }) => count(lag) },
+    { name: 'Last contact', numeric: true, width: 'm', cell: ({ id, silenceMs }) => duration(id === cluster?.leader ? null : silenceMs) },
+  ];
+  if (isOperator) {
+    const button = (/** @type {Member} */ member) =>
+      html`<button class="small" onClick=${() => setDialog(member)}>Make leader<span class="hidden">: ${nameOf(member)}</span></button>`;
+    columns.push({ name: 'Actions', actions: true, cell: (member) => member.voter && member.id !== cluster?.leader && button(member) });
+  }
+  const note = cluster && [
+    `Term ${cluster.term}`,
+    `cluster version ${cluster.level}`,
+    cluster.role !== 'leader' && `reported by node ${cluster.id}; only the leader reports lag and contact`,
+    cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
+  ].filter(Boolean).join(' · ');
+  const actions = isOperator && html`<button class="small" onClick=${() => setDialog('token')}>Create a join token</button>`;
+  return html`<${Card} title="Members" note=${note} actions=${actions} flush>
+    <${Table} label="Members" columns=${columns} rows=${cluster?.members} rowKey=${(/** @type {Member} */ member) => member.id} />
+    ${dialog === 'token'
+      ? html`<${JoinToken} onClose=${close} />`
+      : dialog && html`<${FormDialog} title="Transfer the leadership" submit="Make leader" onSubmit=${() => lead(dialog)} onClose=${close}>
+          <p><strong>${nameOf(dialog)}</strong> becomes the leader. Requests pause briefly, and no lock is lost.</p>
+        <//>`}
+  <//>`;
+}

@@ -1,0 +1,83 @@
+// The overview: health, deadlocks, activity and contention.
+
+import { deadlockedKeys, useLive } from '../../data/live.js';
+import { holding, waiting } from '../../data/locks.js';
+import { href } from '../../shell/routes.js';
+import { count, duration, plural } from '../../ui/format.js';
+import { html } from '../../ui/html.js';
+import { Deadlock, QueueLength, Status } from '../../ui/lock.js';
+import { Card, Empty, Loading, LockLink, Page, Stat } from '../../ui/parts.js';
+import { Table } from '../../ui/table.js';
+import { Charts } from './charts.js';
+import { Health, Members } from './cluster.js';
+
+/** @import { Activity } from '../../data/activity.js' */
+/** @import { LiveLock, ViewProps } from '../../data/types.js' */
+/** @typedef {{ key: string, waits: number, totalMs: number, longestMs: number }} Contention */
+
+const CONTENDED_MAX = 6;
+const DEADLOCKS_MAX = 3;
+
+/** Ranks locks by the sum of their recent and current waits. @param {Activity} activity @param {{ key: string, ms: number }[]} current */
+function mostContended(activity, current) {
+  /** @type {Map<string, Contention>} */
+  const locks = new Map();
+  for (const { key, ms } of [...activity.waits, ...current]) {
+    const lock = locks.get(key) ?? { key, waits: 0, totalMs: 0, longestMs: 0 };
+    lock.waits++;
+    lock.totalMs += ms;
+    lock.longestMs = Math.max(lock.longestMs, ms);
+    locks.set(key, lock);
+  }
+  return [...locks.values()].sort((a, b) => b.totalMs - a.totalMs).slice(0, CONTENDED_MAX);
+}
+
+/** @param {{ rows?: Contention[], locks: Map<string, LiveLock> }} props */
+function Contended({ rows, locks }) {
+  const deadlocked = deadlockedKeys();
+  const now = (/** @type {string} */ key, /** @type {typeof waiting} */ read) => {
+    const lock = locks.get(key);
+    return lock ? read(lock) : 0;
+  };
+  /** @type {import('../../ui/table.js').Column<Contention>[]} */
+  const columns = [
+    { name: 'Lock', cell: ({ key }) => html`<${LockLink} name=${key} />` },
+    { name: 'Status', width: 'm', cell: ({ key }) => html`<${Status} holders=${now(key, holding)} waiters=${now(key, waiting)} isDeadlocked=${deadlocked.has(key)} />` },
+    { name: 'Total wait', width: 'l', cell: ({ totalMs }) => html`<span class="share">
+      <span>${duration(totalMs)}</span><span><i style=${{ width: `${(100 * totalMs) / (rows?.[0].totalMs || 1)}%` }} /></span>
+    </span>` },
+    { name: 'Waits', numeric: true, width: 's', cell: ({ waits }) => count(waits) },
+    { name: 'Longest', numeric: true, width: 's', cell: ({ longestMs }) => duration(longestMs) },
+    { name: 'Waiting', numeric: true, width: 's', cell: ({ key }) => html`<${QueueLength} length=${now(key, waiting)} />` },
+  ];
+  return html`<div class="lock-list"><${Card} title="Most contended locks" note="up to the last 15 min" flush>
+    <${Table} steady label="Most contended locks" columns=${columns} rows=${rows} rowKey=${(/** @type {Contention} */ row) => row.key}
+      empty=${html`<${Empty} title="No contention">No request has had to wait recently.<//>`} />
+  <//></div>`;
+}
+
+/** @param {ViewProps} props */
+export function Overview({ visitor }) {
+  const { locks, activity, deadlocks, cluster, isLoaded, isPartial, status } = useLive();
+  const now = Date.now();
+  const all = [...locks.values()];
+  const queues = all.filter(waiting);
+  const waits = queues.flatMap(({ key, waiters }) => [...waiters.values()].map(({ since = now }) => ({ key, ms: now - since })));
+  const longest = waits.reduce((a, b) => (b.ms > a.ms ? b : a), waits[0]);
+  const sum = (/** @type {typeof waiting} */ read) => all.reduce((total, lock) => total + read(lock), 0);
+  const known = (/** @type {number} */ n) => (isLoaded ? `${count(n)}${isPartial ? '+' : ''}` : '–');
+  const more = (deadlocks?.count ?? 0) - DEADLOCKS_MAX;
+  return html`<${Page} title="Overview">
+    ${deadlocks?.deadlocks.slice(0, DEADLOCKS_MAX).map((deadlock) => html`<${Deadlock} deadlock=${deadlock} />`)}
+    ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
+    <div class="stats">
+      <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting'} />
+      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${plural(sum(holding), 'holder')} />
+      <${Stat} label="Waiting requests" value=${known(sum(waiting))} note="on ${plural(queues.length, 'lock')}" />
+      <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : 'No request waits'} />
+    </div>
+    ${isLoaded ? html`<${Charts} activity=${activity} />` : html`<${Card}><${Loading} /><//>`}
+    <${Contended} rows=${isLoaded ? mostContended(activity, waits) : undefined} locks=${locks} />
+    <${Members} cluster=${cluster} isOperator=${Boolean(visitor.operator)} />
+  <//>`;
+}
