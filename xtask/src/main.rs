@@ -8,8 +8,6 @@ mod dist;
 mod faults;
 mod fuzz;
 mod mutants;
-mod need;
-mod ports;
 mod process;
 mod sim;
 mod stages;

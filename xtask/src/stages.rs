@@ -2,6 +2,8 @@
 
 mod clients;
 mod lint;
+mod need;
+pub(crate) mod ports;
 mod report;
 mod sdk;
 mod stage;
@@ -14,16 +16,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use self::report::{Report, Verdict};
-pub(crate) use self::stage::{Extent, Part};
-use self::stage::{Found, Stage};
-use crate::need::{
+use self::need::{
     CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, NODE, NPM, POSTGRESQL, PROMETHEUS, PROMTOOL,
     RCLONE, RUSTFMT, SHELLCHECK, SYSTEMD, TAR, TYPOS,
 };
-use crate::ports::{GO, JAVA, PYTHON};
+use self::ports::{GO, JAVA, PYTHON};
+use self::report::{Report, Verdict};
+pub(crate) use self::stage::{Extent, Part};
+use self::stage::{Found, Stage};
 use crate::workspace::Workspace;
-use crate::{dist, need, process, tidy};
+use crate::{dist, process, tidy};
 
 /// The fastest come first, so that small mistakes show early.
 #[rustfmt::skip]

@@ -15,8 +15,8 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::conformance::{Runner, rust_driver, typescript_driver};
-use crate::ports::{GO, JAVA, PYTHON};
 use crate::process;
+use crate::stages::ports::{GO, JAVA, PYTHON};
 use crate::workspace::Workspace;
 
 /// The clients, with their patches and the way to run their tests.

@@ -5,8 +5,8 @@ use std::thread;
 use anyhow::{Result, ensure};
 
 use crate::conformance::{Outcome, Runner, rust_driver, typescript_driver};
-use crate::ports::{PORTS, Port};
 use crate::process;
+use crate::stages::ports::{PORTS, Port};
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 

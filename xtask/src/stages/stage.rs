@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::need::Need;
+use crate::stages::need::Need;
 use crate::workspace::Workspace;
 
 /// The set of stages that `cargo xtask test` runs.

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
-use crate::need::{self, Need};
 use crate::process;
+use crate::stages::need::{self, Need};
 use crate::workspace::Workspace;
 
 /// A port of the client to another language.
