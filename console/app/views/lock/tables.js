@@ -47,8 +47,8 @@ export function Holders({ rows, total, age, onRelease }) {
     { name: 'API key', width: 's', cell: ({ apiKey }) => apiKey ?? '–' },
     { name: 'Token', numeric: true, cell: ({ fencingToken }) => html`<span class="mono">${fencingToken}</span>` },
     ...(rows?.[0]?.permits ? [{ name: 'Permits', numeric: true, cell: (/** @type {Holder} */ { permits }) => count(permits) }] : []),
-    { name: 'Held for', numeric: true, width: 'm', cell: ({ heldFor }) => duration(heldFor === undefined ? null : heldFor + age) },
-    { name: 'Lease left', numeric: true, width: 'm', cell: ({ expiresIn }) => duration(expiresIn === undefined ? null : expiresIn - age) },
+    { name: 'Held for', numeric: true, width: 's', cell: ({ heldFor }) => duration(heldFor === undefined ? null : heldFor + age) },
+    { name: 'Lease left', numeric: true, width: 's', cell: ({ expiresIn }) => duration(expiresIn === undefined ? null : expiresIn - age) },
     ...action('Force release', onRelease),
   ];
   return html`<${Paged} label="Holders" note=${rows && total > rows.length && `${count(rows.length)} of ${count(total)}`} columns=${columns}

@@ -12,7 +12,7 @@ const MINUTE = 60_000;
 const SPANS_MS = [1 / 3, 1, 2, 4, 8, 20, 60, 240, 720, 1440].map((minutes) => minutes * MINUTE);
 const CHOICES_MS = [0, MINUTE, 20 * MINUTE, 60 * MINUTE];
 /** The automatic span covers this number of requests. */
-const FIT = 24;
+const FIT = 10;
 const LANES_MAX = 24;
 
 /** Puts each request into the first lane of its owner that is free. @param {Request[]} requests @param {number} from */
