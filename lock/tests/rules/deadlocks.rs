@@ -178,7 +178,7 @@ fn a_search_that_reaches_its_bound_reports_that_and_hides_no_other_tenant() {
         acquire(&mut log, &format!("s{number}"), &format!("h{number}"), "");
     }
     for number in 100..149 {
-        let free: Vec<_> = (0..63).map(|key| format!("k{number}/{key}")).collect();
+        let free: Vec<_> = (0..63).map(|key| format!("h{number}/{key}")).collect();
         let keys = format!("h{},{}", number + 1, free.join(","));
         acquire(&mut log, &format!("s{number}"), &keys, "");
     }
