@@ -60,13 +60,17 @@ pub enum Check {
     DisconnectLatency,
     /// A watcher receives each event once and in order, or is told that events were lost.
     Events,
+    /// A lock history has only real grants and waits, and all of them since the time that it states.
+    LockHistory,
+    /// A named deadlock is real, and a real one is named.
+    Deadlocks,
     /// The status, error code and body of every reply match the specification.
     ReplyFormat,
 }
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 29] = [
         Self::MutualExclusion,
         Self::TokenUnique,
         Self::TokenOrder,
@@ -93,6 +97,8 @@ impl Check {
         Self::Recovery,
         Self::DisconnectLatency,
         Self::Events,
+        Self::LockHistory,
+        Self::Deadlocks,
         Self::ReplyFormat,
     ];
 
@@ -129,6 +135,8 @@ impl Check {
             Self::Recovery => ("T4", "recovery"),
             Self::DisconnectLatency => ("T5", "disconnect latency"),
             Self::Events => ("E", "events"),
+            Self::LockHistory => ("LH", "lock history"),
+            Self::Deadlocks => ("DL", "deadlocks"),
             Self::ReplyFormat => ("S", "reply format"),
         }
     }
@@ -167,7 +175,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X D1 D2 H K1 K2 N R W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E S"
+            "M F1 F2 Q L X D1 D2 H K1 K2 N R W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

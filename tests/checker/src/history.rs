@@ -4,6 +4,7 @@
 
 pub mod clocks;
 pub mod grants;
+pub mod inspection;
 pub mod mode;
 pub mod numbering;
 pub mod options;
@@ -19,6 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::inspection::Inspection;
 use self::options::Options;
 use self::sessions::{OpenSession, SessionOp};
 use self::watched::Watched;
@@ -433,6 +435,9 @@ pub struct History {
     /// The event streams that watchers received.
     #[serde(default)]
     pub watched: Vec<Watched>,
+    /// The reads of lock histories, blockers and deadlocks.
+    #[serde(default)]
+    pub inspections: Vec<Inspection>,
 }
 
 /// A thread-safe [`History`] that clients append to.

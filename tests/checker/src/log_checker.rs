@@ -3,6 +3,7 @@
 
 mod answers;
 mod coverage;
+mod deadlocks;
 mod events;
 mod exactly_once;
 mod expected_reply;
@@ -47,8 +48,8 @@ pub struct FinalState {
     pub health: Option<Health>,
 }
 
-/// Checks a history against the committed log: W0 to W5, Q, L and E, and in healthy periods T2, T3
-/// and T5.
+/// Checks a history against the committed log: W0 to W5, Q, L, E, LH and DL, and in healthy periods
+/// T2, T3 and T5.
 ///
 /// Every request must be recorded, including requests without a reply. The log must extend past the
 /// last request.
@@ -77,6 +78,8 @@ pub fn check_log(
     replicas::check(committed, &replay, end, &mut verdict);
     live_tables::check(committed, &end.live, &mut verdict);
     events::check(history, &replay, &snapshots, &mut verdict);
+    events::lock_history::check(history, &replay.events, &mut verdict);
+    deadlocks::check(history, committed, &mut verdict);
     if let Some(health) = &end.health {
         latency::check(history, &replay, health, &mut verdict);
     }

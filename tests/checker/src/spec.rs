@@ -18,7 +18,6 @@ mod multi_key;
 mod sessions;
 mod views;
 mod wait_queue;
-mod watched;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +43,7 @@ use idempotency::nodes::NodeState;
 use limits::{AUDIT_EVENTS_MAX, CLEANUP_MAX, FREE_HAND_OFFS_MAX, LOG_GAP_MS};
 
 pub use expiry::overdue::Overdue;
+pub(crate) use views::claims::{Party, Wait};
 pub use views::{HeldLock, LockState};
 
 /// The result of applying one log entry to the reference model.

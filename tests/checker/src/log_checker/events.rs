@@ -1,6 +1,7 @@
 //! E against the log: a watcher receives every matching event between two cursors, once and in log
 //! order. A stream with a snapshot starts with the locks as of some entry, and continues after it.
 
+pub(super) mod lock_history;
 mod snapshots;
 mod text;
 
@@ -15,6 +16,7 @@ use crate::history::watched::Watched;
 use crate::verdict::Verdict;
 
 pub(super) use self::snapshots::Snapshots;
+pub(super) use self::text::add_mode;
 
 /// A position in the event stream: a log index, and the number of that entry's events before it.
 pub(super) type Place = (u64, u64);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evermind_lock::command::{Action, Command, OpId};
+use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
 
@@ -121,6 +122,7 @@ impl Replay<'_> {
         let operation = command.as_ref().and_then(|command| command.operation);
         let action = command.as_ref().map(|command| command.action.clone());
         let mut step = self.model.apply(at, command);
+        self.note_wait_starts(&mut step.lock_events);
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
         self.names.learn(&self.model);
@@ -157,6 +159,16 @@ impl Replay<'_> {
             _ => {}
         }
         candidates
+    }
+
+    /// Adds the start of each new wait to its event. A resumed wait began before it was queued.
+    fn note_wait_starts(&self, events: &mut [LockEvent]) {
+        for event in events {
+            if let LockChange::Queued(ticket) = event.change {
+                let joined_ms = self.model.joined_ms(&event.resource, ticket);
+                event.asked.since_ms = joined_ms.unwrap_or(event.at_ms);
+            }
+        }
     }
 
     fn events(&mut self, index: u64, step: Step, candidates: &mut Vec<Candidate>) {

@@ -33,6 +33,11 @@ impl Holding {
         self.held.values().find(|held| held.grant.holder == *holder)
     }
 
+    /// Returns `true` if the shared request with this ticket was queued before the first grant.
+    pub(super) fn admits(&self, ticket: u64) -> bool {
+        ticket < self.phase.0
+    }
+
     /// The next expiry of a lease or a lock delay, and its token.
     pub(super) fn next_end(&self) -> Option<(u64, u64)> {
         let leases = self.held.values();

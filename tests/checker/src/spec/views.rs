@@ -1,4 +1,7 @@
-//! Read-only views of the model's state, for comparison with the server.
+//! Views of the model's state and its changes, for comparison with the server.
+
+pub(super) mod claims;
+mod watched;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,11 +4,13 @@
 
 mod accepted;
 mod actions;
+mod deadlocks;
 mod durability;
 mod events;
 mod exactly_once;
 mod full_lease;
 mod latency;
+mod lock_history;
 mod queue_order;
 mod queued;
 mod random;

@@ -90,7 +90,13 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     if let Some(metadata) = &says.metadata {
         value["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
     }
-    match share {
+    add_mode(&mut value, *share);
+    value
+}
+
+/// Adds the fields of a shared lock or a semaphore.
+pub(in crate::log_checker) fn add_mode(value: &mut Value, mode: LockMode) {
+    match mode {
         LockMode::Exclusive => {}
         LockMode::Shared => value["mode"] = json!("shared"),
         LockMode::Permits { permits, limit } => {
@@ -98,10 +104,9 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
             value["limit"] = json!(limit);
         }
     }
-    value
 }
 
-fn reason(why: WaitEnd) -> &'static str {
+pub(super) fn reason(why: WaitEnd) -> &'static str {
     match why {
         WaitEnd::Refused(HeldReason::NoWait | HeldReason::WindowPassed) => "window_passed",
         WaitEnd::Refused(HeldReason::ReleasedWhileWaiting) => "released",

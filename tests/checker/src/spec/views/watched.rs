@@ -5,13 +5,13 @@ use evermind_lock::command::Description;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{Holder, Resource};
 
-use super::Model;
-use super::multi_key::locks_of;
 use crate::records::{SessionRecord, WaiterRecord};
+use crate::spec::Model;
+use crate::spec::multi_key::locks_of;
 
 impl Model {
     /// Emits an event about a holder or a waiter, for each lock of its claim.
-    pub(super) fn tell(
+    pub(in crate::spec) fn tell(
         &mut self,
         locks: &[Resource],
         holder: &Holder,
@@ -29,7 +29,7 @@ impl Model {
     }
 
     /// Emits one event.
-    pub(super) fn tell_of(
+    pub(in crate::spec) fn tell_of(
         &mut self,
         resource: Resource,
         change: LockChange,
@@ -46,7 +46,7 @@ impl Model {
         });
     }
 
-    pub(super) fn tell_end(&mut self, session: SessionRecord) {
+    pub(in crate::spec) fn tell_end(&mut self, session: SessionRecord) {
         let change = LockChange::SessionEnded(match session.closed {
             None => SessionEnd::Expired,
             Some((_, false)) => SessionEnd::Closed,
@@ -61,7 +61,7 @@ impl Model {
     }
 
     /// Removes a waiter that does not get the lock.
-    pub(super) fn give_up(
+    pub(in crate::spec) fn give_up(
         &mut self,
         resource: &Resource,
         ticket: u64,

@@ -1,0 +1,223 @@
+//! Groups the reference model's events by request, and derives the record of each.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::lock_event::{LockChange, LockEvent};
+use serde_json::{Value, json};
+
+use crate::log_checker::events::Place;
+use crate::log_checker::events::text::{add_mode, kind, reason};
+
+/// An event, and its position.
+type Placed = (Place, LockEvent);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Number {
+    Ticket(u64),
+    Token(u64),
+}
+
+/// The events of each request for a lock. A multi-key request counts once for each key.
+#[derive(Default)]
+pub(super) struct Requests<'a> {
+    all: Vec<Vec<&'a Placed>>,
+    /// Indexes into `all`, by identity, key and number.
+    indexes: BTreeMap<(&'a str, &'a str, Number), usize>,
+}
+
+impl<'a> Requests<'a> {
+    pub(super) fn new(events: &'a [Placed]) -> Self {
+        let mut requests = Self::default();
+        for placed in events {
+            let (known_as, also) = match placed.1.change {
+                LockChange::Queued(ticket) | LockChange::WaitEnded(ticket, _) => {
+                    (Number::Ticket(ticket), None)
+                }
+                LockChange::Granted(token, Some(ticket)) => {
+                    (Number::Ticket(ticket), Some(Number::Token(token)))
+                }
+                LockChange::Granted(token, None)
+                | LockChange::Released(token)
+                | LockChange::Expired(token)
+                | LockChange::ForceReleased(token)
+                | LockChange::Downgraded(token)
+                | LockChange::DelayEnded(token) => (Number::Token(token), None),
+                _ => continue,
+            };
+            let lock = &placed.1.resource;
+            let name = |number| (lock.identity.as_str(), lock.key.as_str(), number);
+            let next = requests.all.len();
+            let index = *requests.indexes.entry(name(known_as)).or_insert(next);
+            if index == next {
+                requests.all.push(Vec::new());
+            }
+            requests.all[index].push(placed);
+            (requests.indexes).extend(also.map(|number| (name(number), index)));
+        }
+        requests
+    }
+
+    /// The events of each request of an identity.
+    pub(super) fn of(&self, identity: &str) -> impl Iterator<Item = &[&'a Placed]> {
+        let all = self.all.iter().map(Vec::as_slice);
+        all.filter(move |events| events[0].1.resource.identity.as_str() == identity)
+    }
+
+    /// The events of the request that a record names.
+    pub(super) fn find(&self, identity: &str, record: &Value) -> Option<&[&'a Placed]> {
+        let token = record["fencingToken"].as_u64().map(Number::Token);
+        let number = token.or_else(|| record["ticket"].as_u64().map(Number::Ticket))?;
+        let name = (identity, record["key"].as_str()?, number);
+        Some(&self.all[*self.indexes.get(&name)?])
+    }
+}
+
+/// One request, as of some position.
+#[derive(Debug)]
+pub(super) struct Request<'a> {
+    /// The events up to that position: at least one.
+    past: &'a [&'a Placed],
+    /// The first event after it.
+    next: Option<&'a LockEvent>,
+}
+
+impl<'a> Request<'a> {
+    /// Returns `None` if the request began after `at`.
+    pub(super) fn until(events: &'a [&'a Placed], at: Place) -> Option<Self> {
+        let count = events.partition_point(|(place, _)| *place <= at);
+        (count > 0).then(|| Self {
+            past: &events[..count],
+            next: events.get(count).map(|(_, event)| event),
+        })
+    }
+
+    /// The position of the first event, which identifies the request.
+    pub(super) fn place(&self) -> Place {
+        self.past[0].0
+    }
+
+    pub(super) fn key(&self) -> &str {
+        self.past[0].1.resource.key.as_str()
+    }
+
+    fn events(&self) -> impl Iterator<Item = &LockEvent> {
+        self.past.iter().map(|(_, event)| event)
+    }
+
+    pub(super) fn ended_ms(&self) -> Option<u64> {
+        let last = self.events().find(|event| end(event).is_some());
+        last.map(|event| event.at_ms)
+    }
+
+    /// The latest time at which the request was queued, granted or ended.
+    pub(super) fn changed_ms(&self) -> u64 {
+        let changes = self.events().filter(|event| !is_amendment(event));
+        changes.map(|event| event.at_ms).max().unwrap_or_default()
+    }
+
+    /// Compares a record with the request. Its node may have missed any first events of the request
+    /// that precede `complete_ms`.
+    pub(super) fn compare(&self, record: &Value, complete_ms: u64) -> Result<(), String> {
+        let mut record = record.clone();
+        if let Some(fields) = record.as_object_mut() {
+            // The reference model's events have no wall-clock time.
+            fields.remove("startedAt");
+        }
+        let old = self.events().take_while(|e| e.at_ms < complete_ms).count();
+        let mut candidates = (0..=old).filter_map(|missed| self.record(missed));
+        let grant = (self.next).filter(|next| matches!(next.change, LockChange::Granted(..)));
+        let matches = |mut expected: Value| {
+            // A later page may show a wait with the owner and the mode of its grant.
+            if let Some(grant) = grant.filter(|_| expected != record) {
+                label(&mut expected, grant);
+            }
+            expected == record
+        };
+        if candidates.any(matches) {
+            return Ok(());
+        }
+        let expected = self.record(0).unwrap_or_default();
+        Err(format!(
+            "it is complete since {complete_ms} ms, and has {record}, not {expected}"
+        ))
+    }
+
+    /// The record at a node that has missed this many events; `None` if it has no record.
+    fn record(&self, missed: usize) -> Option<Value> {
+        let seen = self.events().skip(missed).skip_while(|e| is_amendment(e));
+        let mut record = Value::Null;
+        for event in seen {
+            let at_ms = json!(event.at_ms);
+            if record.is_null() {
+                record = json!({ "key": self.key() });
+                label(&mut record, event);
+            }
+            match event.change {
+                LockChange::Queued(ticket) => {
+                    (record["ticket"], record["queuedMs"]) = (json!(ticket), at_ms);
+                }
+                LockChange::Granted(token, _) => {
+                    (record["fencingToken"], record["grantedMs"]) = (json!(token), at_ms);
+                    label(&mut record, event);
+                }
+                LockChange::Downgraded(_) => record["downgradedMs"] = at_ms,
+                LockChange::DelayEnded(_) => record["delayEndedMs"] = at_ms,
+                _ => (record["endedMs"], record["end"]) = (at_ms, json!(end(event))),
+            }
+            self.add_start(&mut record, event);
+        }
+        (!record.is_null()).then_some(record)
+    }
+
+    /// Adds the start of a wait or a grant, which the event of its end repeats.
+    fn add_start(&self, record: &mut Value, event: &LockEvent) {
+        match event.change {
+            LockChange::Granted(_, Some(ticket)) | LockChange::WaitEnded(ticket, _)
+                if record["ticket"].is_null() =>
+            {
+                record["ticket"] = json!(ticket);
+                record["queuedMs"] = json!(self.past[0].1.asked.since_ms);
+            }
+            LockChange::Released(token)
+            | LockChange::Expired(token)
+            | LockChange::ForceReleased(token) => {
+                record["fencingToken"] = json!(token);
+                // A grant from cluster version 1 has no age.
+                if let Some(held_ms) = event.held_ms.filter(|_| record["grantedMs"].is_null()) {
+                    record["grantedMs"] = json!(event.at_ms - held_ms);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns `true` for an event that changes a record, but never creates one.
+fn is_amendment(event: &LockEvent) -> bool {
+    matches!(
+        event.change,
+        LockChange::Downgraded(_) | LockChange::DelayEnded(_)
+    )
+}
+
+/// The `end` of a record, if the event ends a wait or a grant.
+fn end(event: &LockEvent) -> Option<&'static str> {
+    match event.change {
+        LockChange::WaitEnded(_, why) => Some(reason(why)),
+        LockChange::Released(_) | LockChange::Expired(_) | LockChange::ForceReleased(_) => {
+            Some(kind(event))
+        }
+        _ => None,
+    }
+}
+
+/// Replaces the owner and the mode of a record with those of an event.
+fn label(record: &mut Value, event: &LockEvent) {
+    if let Some(fields) = record.as_object_mut() {
+        fields.retain(|name, _| !["owner", "mode", "permits", "limit"].contains(&name.as_str()));
+    }
+    if let Some(owner) = event.description().and_then(|says| says.owner.as_ref()) {
+        record["owner"] = json!(owner.as_str());
+    }
+    add_mode(record, event.mode());
+}

@@ -1,0 +1,105 @@
+//! The holders and waiters of an identity, from which deadlocks are derived.
+
+use evermind_lock::claim::LockMode;
+use evermind_lock::names::{Holder, Key, Resource};
+
+use crate::records::{OptionsRecord, WaiterRecord};
+use crate::spec::Model;
+use crate::spec::multi_key::locks_of;
+
+/// A grant or a wait.
+#[derive(Debug, Clone)]
+pub(crate) struct Party {
+    /// The fencing token of a grant, or the ticket of a wait.
+    pub(crate) number: u64,
+    pub(crate) keys: Vec<Key>,
+    pub(crate) mode: LockMode,
+    /// The number in the public name of its session.
+    pub(crate) session: Option<u64>,
+    pub(crate) owner: Option<String>,
+    /// The time since the grant or the start of the wait; `None` for a grant from cluster version 1.
+    pub(crate) age_ms: Option<u64>,
+    /// False if it has expired, was released, or is a wait without a connected client.
+    pub(crate) is_live: bool,
+}
+
+/// A wait, and the details that decide its turn.
+#[derive(Debug, Clone)]
+pub(crate) struct Wait {
+    pub(crate) party: Party,
+    /// True if its client is gone, and the table has not processed that yet.
+    pub(crate) is_overdue: bool,
+    /// True for a shared request that may join the current holders ahead of its queue.
+    pub(crate) may_overtake: bool,
+}
+
+impl Model {
+    /// Every grant of an identity.
+    pub(crate) fn grants_of(&self, identity: &str) -> Vec<Party> {
+        let mut grants = Vec::new();
+        let all = self.holdings.iter();
+        for (lock, holding) in all.filter(|(lock, _)| lock.identity.as_str() == identity) {
+            grants.extend(holding.held.values().map(|held| Party {
+                number: held.grant.token,
+                age_ms: held.origin.map(|origin| self.now_ms - origin.granted_ms),
+                is_live: self.last_ms(held) >= self.now_ms && !held.grant.holder.is_released(),
+                ..self.party(lock, &held.grant.holder, &held.terms)
+            }));
+        }
+        grants
+    }
+
+    /// The cluster time at which a wait began, in ms; `None` if it has ended.
+    pub(crate) fn joined_ms(&self, lock: &Resource, ticket: u64) -> Option<u64> {
+        Some(self.waiter_at(lock, ticket)?.joined_ms)
+    }
+
+    /// Every wait of an identity.
+    pub(crate) fn waits_of(&self, identity: &str) -> Vec<Wait> {
+        let all = self.queues.iter();
+        let own = all.filter(|(lock, _)| lock.identity.as_str() == identity);
+        own.flat_map(|(lock, queue)| queue.values().map(move |waiter| self.wait(lock, waiter)))
+            .collect()
+    }
+
+    fn wait(&self, lock: &Resource, waiter: &WaiterRecord) -> Wait {
+        let ticket = waiter.ticket;
+        let is_open = (waiter.terms.session).is_none_or(|id| self.over_since_ms(id) > self.now_ms);
+        Wait {
+            party: Party {
+                number: ticket,
+                age_ms: Some(self.now_ms - waiter.joined_ms),
+                is_live: is_open && !waiter.attached.is_empty() && waiter.ends_ms() >= self.now_ms,
+                ..self.party(lock, &waiter.holder, &waiter.terms)
+            },
+            is_overdue: self.is_overdue(lock, ticket),
+            may_overtake: waiter.terms.mode == LockMode::Shared && self.may_join(lock, ticket),
+        }
+    }
+
+    /// Returns `true` if a shared request may join the holders, whichever request is first in the
+    /// queue: see [`Self::next_in_queue`].
+    fn may_join(&self, lock: &Resource, ticket: u64) -> bool {
+        let connected = self.connected.get(lock).into_iter().flatten();
+        let mut others = connected.filter_map(|other| self.waiter_at(lock, *other));
+        self.holding(lock).is_some_and(|held| held.admits(ticket))
+            && self.fits(lock, LockMode::Shared)
+            && !others.any(|other| other.fifo || other.ticket < ticket && other.key_count() > 1)
+    }
+
+    /// The fields that grants and waits have in common.
+    fn party(&self, lock: &Resource, holder: &Holder, terms: &OptionsRecord) -> Party {
+        let says = self.descriptions.get(&(lock.clone(), holder.clone()));
+        let owner = says.and_then(|says| says.owner.as_ref());
+        let session = terms.session.and_then(|id| self.sessions.get(&id));
+        Party {
+            number: 0,
+            keys: (locks_of(lock, terms).into_iter().map(|lock| lock.key)).collect(),
+            mode: terms.mode,
+            session: session.map(|session| session.number),
+            owner: owner.map(|owner| owner.as_str().to_owned()),
+            age_ms: None,
+            is_live: false,
+        }
+    }
+}
