@@ -82,7 +82,9 @@ async fn answer<B: Backend>(
     let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
     respond::read_table(state, Consistency::Linearizable, check).await??;
     let now_ms = || state.backend.now_ms(Clock::Current);
-    let mut reading = history.begin(query.resolve(identity, cluster, now_ms())?);
+    let query = query.resolve(identity, cluster, now_ms())?;
+    let begin = || history.begin(query);
+    let mut reading = state.time_shares.begin(payer, begin).await;
     let page = loop {
         let step = || history.step(&mut reading);
         if let Some(page) = state.time_shares.run(payer, step).await {
