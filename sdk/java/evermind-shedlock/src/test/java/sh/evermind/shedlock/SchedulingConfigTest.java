@@ -41,7 +41,7 @@ class SchedulingConfigTest extends ProviderFixture {
   void theReadmeShowsThisConfiguration() throws Exception {
     String source =
         Files.readString(Path.of("src/test/java/sh/evermind/shedlock/SchedulingConfig.java"));
-    String readme = Files.readString(Path.of("../README.md"));
+    String readme = Files.readString(Path.of("..", "README.md"));
     assertTrue(readme.contains(source.substring(source.indexOf("@Configuration"))));
   }
 }

@@ -36,7 +36,7 @@ class LockConfigTest extends RegistryFixture {
   @Test
   void theReadmeShowsThisConfiguration() throws Exception {
     String source = Files.readString(Path.of("src/test/java/sh/evermind/spring/LockConfig.java"));
-    String readme = Files.readString(Path.of("../README.md"));
+    String readme = Files.readString(Path.of("..", "README.md"));
     assertTrue(readme.contains(source.substring(source.indexOf("@Configuration"))));
   }
 }

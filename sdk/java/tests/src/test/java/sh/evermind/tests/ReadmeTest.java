@@ -50,7 +50,7 @@ class ReadmeTest {
     tested.append(Files.readString(Path.of("src/test/java/sh/evermind/tests/ReportTest.java")));
     List<String> blocks =
         Pattern.compile("(?s)```java\n(.*?)```")
-            .matcher(Files.readString(Path.of("../README.md")))
+            .matcher(Files.readString(Path.of("..", "README.md")))
             .results()
             .map(match -> match.group(1))
             // The tests of the Spring integrations check their own blocks.
