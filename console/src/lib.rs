@@ -162,6 +162,8 @@ impl Site {
         let bytes = match content {
             // Scripts import each other, so those links need the version too.
             Content::Text(text) => {
+                let lines = text.split_inclusive('\n');
+                let text: String = lines.filter(|line| !is_doc_comment(line)).collect();
                 let text = text.replace(".js'", &format!(".js?{}'", self.version()));
                 text.into_bytes().into()
             }
@@ -173,4 +175,13 @@ impl Site {
             is_gzipped: matches!(content, Content::Gzip(_)),
         })
     }
+}
+
+/// Returns whether the line consists of one `/** … */` comment. These type annotations are not
+/// sent, which keeps the first load small without a build step.
+fn is_doc_comment(line: &str) -> bool {
+    let comment = line.trim().strip_prefix("/** ");
+    comment
+        .and_then(|text| text.split_once("*/"))
+        .is_some_and(|(_, rest)| rest.is_empty())
 }
