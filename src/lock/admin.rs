@@ -1,6 +1,7 @@
 //! `evermind lock waiters`, `evict` and `limit`: lock administration.
 
-use evermind_client::{Client, Error, LockOf, WaiterInfo};
+use evermind_api::BOOTSTRAP_IDENTITY;
+use evermind_client::{Client, Code, Error, LockOf, WaiterInfo};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 
@@ -45,7 +46,7 @@ impl Scope {
 
     /// Returns a client with the admin token, if there is one and no flag has chosen a credential
     /// or an identity for [`Self::client`].
-    pub(super) fn spare_operator(&self) -> Option<Client> {
+    fn spare_operator(&self) -> Option<Client> {
         if self.identity.is_some() || self.connection.has_api_key_flag() {
             return None;
         }
@@ -60,6 +61,51 @@ impl Target {
             key: &self.key,
         }
     }
+
+    /// Makes a change that needs the permission `force` with `client`, or else with the admin
+    /// token, if the lock is held and belongs to the identity `default`.
+    pub(super) async fn force<T>(
+        &self,
+        client: &Client,
+        applies: Applies,
+        change: impl AsyncFn(&Client, LockOf<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let refusal = match change(client, self.lock()).await {
+            Err(error) if is_forbidden(&error) => error,
+            outcome => return outcome,
+        };
+        let Some(operator) = self.scope.spare_operator().map(Client::fail_fast) else {
+            return Err(refusal);
+        };
+        let own = match (client.lock_of(self.lock()).await, applies) {
+            (Ok(own), _) => own.value,
+            (Err(error), Applies::ToHeldLock) if !is_forbidden(&error) => return Err(error),
+            (Err(_), _) => return Err(refusal),
+        };
+        let lock = LockOf {
+            identity: Some(BOOTSTRAP_IDENTITY),
+            key: &self.key,
+        };
+        // Fencing tokens are unique in the cluster, so an equal token proves that both clients mean
+        // the same lock.
+        let seen = operator.lock_of(lock).await;
+        if !seen.is_ok_and(|seen| seen.value.fencing_token == own.fencing_token) {
+            return Err(refusal);
+        }
+        say!("evermind: the API key lacks the permission `force`; using the admin token");
+        change(&operator, lock).await
+    }
+}
+
+/// Whether a change can succeed on a free lock. If so, "not held" would be a misleading error.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Applies {
+    ToHeldLock,
+    ToAnyLock,
+}
+
+pub(super) fn is_forbidden(error: &Error) -> bool {
+    error.code() == Some(&Code::Forbidden)
 }
 
 #[derive(Debug, clap::Args)]
@@ -126,7 +172,9 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
 }
 
 pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Output, Error> {
-    let evict = client.evict_waiter(args.target.lock(), args.ticket);
+    let evict = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
+        client.evict_waiter(lock, args.ticket).await
+    });
     progress::wait_for(client, NO_RESPONSE_YET, evict).await?;
     Ok(Output {
         json: r#"{"evicted":true}"#.to_owned(),
@@ -135,7 +183,9 @@ pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Output, Error
 }
 
 pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Output, Error> {
-    let change = client.set_limit(args.target.lock(), args.limit);
+    let change = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
+        client.set_limit(lock, args.limit).await
+    });
     let response = progress::wait_for(client, NO_RESPONSE_YET, change).await?;
     let (key, permits) = (&args.target.key, response.value.permits_in_use);
     Ok(Output {

@@ -3,13 +3,12 @@
 use std::io::{IsTerminal as _, Write as _, stderr, stdin};
 use std::process::ExitCode;
 
-use evermind_api::BOOTSTRAP_IDENTITY;
-use evermind_client::{Client, Code, Error, ForceReleased, LockInfo, LockOf, Response};
+use evermind_client::LockInfo;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
-use super::admin::{Target, shown};
+use super::admin::{Applies, Target, is_forbidden, shown};
 use crate::cli::client_error::to_failure_of_force;
 use crate::cli::duration;
 use crate::cli::output::{self, Output};
@@ -71,7 +70,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     };
     let client = target.scope.client()?.fail_fast();
-    let release = progress::wait_for(&client, NO_RESPONSE_YET, release(&client, args, token));
+    let release = target.force(&client, Applies::ToHeldLock, async |client, lock| {
+        client.force_release(lock, token, &args.reason).await
+    });
+    let release = progress::wait_for(&client, NO_RESPONSE_YET, release);
     print(runtime.block_on(release).map(|response| {
         say!(
             "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
@@ -82,10 +84,6 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             text: format!("released {key}\ntoken  {token}\nowner  {owner}\n"),
         }
     }))
-}
-
-fn is_forbidden(error: &Error) -> bool {
-    error.code() == Some(&Code::Forbidden)
 }
 
 fn only_token(lock: &LockInfo) -> Result<u64, Failure> {
@@ -120,37 +118,6 @@ fn confirm() -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new("cancelled: the lock was not released"))
-}
-
-/// Force-releases the grant with `client`, or else with the admin token.
-async fn release(
-    client: &Client,
-    Args { target, reason, .. }: &Args,
-    token: u64,
-) -> Result<Response<ForceReleased>, Error> {
-    let refusal = match client.force_release(target.lock(), token, reason).await {
-        Err(error) if is_forbidden(&error) => error,
-        outcome => return outcome,
-    };
-    let Some(operator) = target.scope.spare_operator().map(Client::fail_fast) else {
-        return Err(refusal);
-    };
-    let own = match client.lock_of(target.lock()).await {
-        Err(error) if is_forbidden(&error) => return Err(refusal),
-        own => own?.value,
-    };
-    let lock = LockOf {
-        identity: Some(BOOTSTRAP_IDENTITY),
-        key: &target.key,
-    };
-    // Fencing tokens are unique in the cluster, so an equal token proves that both clients mean the
-    // same lock.
-    let seen = operator.lock_of(lock).await;
-    if !seen.is_ok_and(|seen| seen.value.fencing_token == own.fencing_token) {
-        return Err(refusal);
-    }
-    say!("evermind: the API key lacks the permission `force`; using the admin token");
-    operator.force_release(lock, token, reason).await
 }
 
 #[cfg(test)]

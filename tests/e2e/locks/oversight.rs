@@ -127,6 +127,31 @@ fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
 }
 
 #[test]
+fn evict_and_limit_fall_back_to_the_admin_token() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(1);
+    client.take("k", "holder", 600_000);
+    let pool = json!({ "key": "pool", "lease": 600_000, "limit": 2, "permits": 1 });
+    assert_eq!(client.post("/lock/acquire", &pool).status, 200);
+    let waiter = Waiter::join(&client, "k", "waits", 1);
+    let waiters = run(lock(&cluster, &["waiters", "k", "--json"]), SOON);
+    let ticket = json_of(&waiters)["waiters"][0]["ticket"].to_string();
+    for words in [
+        &["evict", "--ticket", &ticket, "k"][..],
+        &["limit", "pool", "3"],
+    ] {
+        let with_flag = [words, &["--api-key", &cluster.api_key]].concat();
+        run(lock(&cluster, &with_flag), SOON).failed(REFUSED, "`force`");
+        let changed = run(lock(&cluster, words), SOON);
+        assert!(changed.status.success(), "{changed:?}");
+    }
+    assert_eq!(waiter.answer().text("code"), "evicted");
+    assert_eq!(client.get("/v1/locks/pool").number("limit"), 3);
+    // Without a holder, nothing proves the identity.
+    run(lock(&cluster, &["limit", "free", "3"]), SOON).failed(REFUSED, "--identity");
+}
+
+#[test]
 fn a_semaphore_gets_another_limit_while_it_is_in_use() {
     let cluster = TestCluster::start();
     let leader = cluster.leader();
