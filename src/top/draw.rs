@@ -34,7 +34,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &mut Picture) {
         (Some(_), false) => (0, 0, height * 2 / 5),
     };
     let areas = Layout::vertical([
-        Constraint::Length(2),
+        Constraint::Length(2 + u16::from(!picture.deadlocks.is_empty())),
         Constraint::Length(grants),
         Constraint::Length(nodes),
         Constraint::Min(3),
@@ -84,7 +84,13 @@ fn summary(picture: &Picture, width: u16) -> Text<'static> {
             ms(slow)
         )),
     };
-    Text::from(vec![state, numbers])
+    let mut text = Text::from(vec![state, numbers]);
+    if !picture.deadlocks.is_empty() {
+        let keys = picture.deadlocks.join(", ");
+        let deadlocks = format!("DEADLOCK (see `evermind lock show KEY`): {keys}");
+        text.push_line(line(&deadlocks).fg(Color::Red));
+    }
+    text
 }
 
 fn ms(time: Duration) -> String {

@@ -24,6 +24,7 @@ const PAUSE_FACTOR: u32 = 2;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The minimum time between two reads of a queue, for example while an arrow key is held down.
 const QUEUE_PAUSE: Duration = Duration::from_millis(100);
+const DEADLOCKS_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) struct Clients {
     pub(super) status: Client,
@@ -63,6 +64,7 @@ pub(super) async fn run(clients: &Clients, prefix: &str, shared: &Shared) -> Inf
         };
         tokio::select! {
             never = locks(client, prefix, shared) => never,
+            never = deadlocks(client, prefix, shared) => never,
             never = queue(client, shared) => never,
             never = grants(clients.watcher.as_ref().unwrap_or(client), prefix, shared) => never,
         }
@@ -116,6 +118,20 @@ async fn read_pages(client: &Client, prefix: &str, shared: &Shared) -> Result<()
         after = last;
     }
     Ok(())
+}
+
+/// Reads the deadlocks that include a lock with this prefix. After a failure, none is shown.
+async fn deadlocks(client: &Client, prefix: &str, shared: &Shared) -> Infallible {
+    loop {
+        let page = client.deadlocks().await;
+        let found = page.map(|page| page.value.deadlocks).unwrap_or_default();
+        let keys = found.into_iter().filter_map(|deadlock| {
+            let keys = deadlock.cycle.into_iter().map(|edge| edge.key);
+            keys.filter(|key| key.starts_with(prefix)).min()
+        });
+        shared.update(|picture| picture.deadlocks = keys.collect());
+        sleep(DEADLOCKS_PAUSE).await;
+    }
 }
 
 /// Reads the first waiters of the selected lock.

@@ -26,6 +26,8 @@ pub(super) struct Picture {
     pub(super) grants: VecDeque<u64>,
     /// The error of the last lock query, if it failed.
     pub(super) trouble: Option<String>,
+    /// One key of each current deadlock.
+    pub(super) deadlocks: Vec<String>,
     grants_by_key: BTreeMap<String, u64>,
     read_times: VecDeque<Duration>,
 }

@@ -97,6 +97,15 @@ impl Top {
 }
 
 #[test]
+fn deadlocks_are_named_while_they_last() {
+    let mut top = Top::new(80, 24, &three());
+    top.picture.deadlocks = vec!["a/network".to_owned(), "c/busy".to_owned()];
+    top.see("DEADLOCK (see `evermind lock show KEY`): a/network, c/busy");
+    top.picture.deadlocks.clear();
+    assert!(!top.screen().contains("DEADLOCK"));
+}
+
+#[test]
 fn a_small_and_a_large_terminal_show_everything() {
     for (width, height) in [(80, 24), (200, 50)] {
         let mut top = Top::new(width, height, &[]);
