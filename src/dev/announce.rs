@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use evermind_process::exit::Failure;
 use serde::Serialize;
 
-use super::demo::SIGHTS;
+use super::demo::{COMMANDS, SIGHTS};
 use super::directory::Directory;
 use super::node::{Node, shell_line};
 
@@ -108,15 +108,22 @@ pub(super) fn text(
         line(format_args!("node {}   {}   pid {pid}", node.id, node.http));
     }
     line(format_args!(
-        "\nOpen the web console and log in with the API key or the admin token:\n"
+        "\nOpen the web console and log in with the admin token:\n"
     ));
     line(format_args!("  {}/console", nodes[0].0.http));
+    let program = shell_line(&nodes[0].0.command[..1]);
     if has_demo {
         line(format_args!(
             "\nThe demo is running. Look at these locks:\n"
         ));
         for (key, description) in SIGHTS {
             line(format_args!("  {key:<20}{description}"));
+        }
+        line(format_args!(
+            "\nExplain the deadlock, and see who held a lock:\n"
+        ));
+        for words in COMMANDS {
+            line(format_args!("  {program} lock {}", words.join(" ")));
         }
     }
     line(format_args!("\nAcquire a lock:\n"));
@@ -127,7 +134,6 @@ pub(super) fn text(
     line(format_args!(
         "\nList the locks, create another API key, and watch the cluster:\n"
     ));
-    let program = shell_line(&nodes[0].0.command[..1]);
     for words in ["lock list", "keys create", "top"] {
         line(format_args!("  {program} {words}"));
     }
@@ -245,6 +251,8 @@ mod tests {
         let text = text(&nodes(&directory), &credentials(), &directory, true);
         assert!(text.contains("  http://127.0.0.1:7601/console\n\nThe demo is running."));
         assert!(text.contains("  deploy/production   pipelines wait in a queue\n"));
+        assert!(text.contains(" lock show account"));
+        assert!(text.contains(" lock history deploy/production\n"));
         directory.close();
     }
 }

@@ -35,6 +35,12 @@ pub(super) const SIGHTS: [(&str, &str); 6] = [
     (jobs::EXPORT, "its holder crashes, and the lease expires"),
 ];
 
+/// The subcommands of `evermind lock` that `evermind dev` recommends, each with a key.
+pub(super) const COMMANDS: [[&str; 2]; 2] = [
+    ["show", sessions::ACCOUNTS[0]],
+    ["history", jobs::DEPLOYMENT],
+];
+
 /// The running workload.
 pub(super) struct Demo {
     client: Client,
