@@ -11,7 +11,7 @@ use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, table};
 
-/// List who held a lock and who waited for it, newest first
+/// List who held a lock and who waited for it: current requests, then the latest to end
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Name of the lock [default: all locks]
@@ -67,7 +67,9 @@ fn text(page: &HistoryPage, has_keys: bool) -> String {
         )
     };
     let row = |record: &HistoryRecord| {
-        let mut row = vec![whole_seconds(&record.started_at)];
+        let ago = |ms| format!("{} ago", span(Some(ms), None));
+        let ended = record.ended_ms.map_or_else(|| shown(None), ago);
+        let mut row = vec![whole_seconds(&record.started_at), ended];
         row.extend(has_keys.then(|| record.key.clone()));
         row.extend([
             (record.fencing_token).map_or_else(|| shown(None), |token| token.to_string()),
@@ -78,7 +80,7 @@ fn text(page: &HistoryPage, has_keys: bool) -> String {
         row.extend([state(record), shown(record.owner.as_deref())]);
         row
     };
-    let mut header = vec!["STARTED"];
+    let mut header = vec!["STARTED", "ENDED"];
     header.extend(has_keys.then_some("KEY"));
     header.extend(["TOKEN", "WAITED", "HELD"]);
     header.extend(has_modes.then_some("MODE"));

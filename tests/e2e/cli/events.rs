@@ -132,9 +132,15 @@ fn past_events_lead_into_live_events_without_a_gap_or_a_duplicate() {
     let history = Running::start(cluster.command(&["lock", "history", "report", "--limit", "1"]));
     let [header, row, _, reach] = [(); 4].map(|()| history.line(SOON).unwrap());
     let [header, row] = [&header, &row].map(|line| line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(header.join(" "), "STARTED TOKEN WAITED HELD STATE OWNER");
+    assert_eq!(
+        header.join(" "),
+        "STARTED ENDED TOKEN WAITED HELD STATE OWNER"
+    );
     let token = tokens.last().unwrap().to_string();
-    assert_eq!([row[1], row[4], row[5]], [&token, "released", "ann"]);
+    assert_eq!(
+        [row[2], row[3], row[6], row[7]],
+        ["ago", &token, "released", "ann"]
+    );
     let age = humantime::parse_rfc3339(row[0]).unwrap().elapsed();
     assert!(age.unwrap_or_default() < 20 * SOON, "{row:?}");
     assert!(reach.starts_with("complete since 20"), "{reach}");
