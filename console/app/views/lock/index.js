@@ -94,6 +94,7 @@ export function Lock({ visitor, params }) {
       <p class="remedy">
         Evermind does not break a deadlock. It lasts until a wait times out or is evicted, or a lock is released.
         ${canForce && html`<button class="small" onClick=${() => setDialog({ evict: { ...newest?.waiter, name: newest?.key ?? name } })}>Break the deadlock</button>`}
+        ${!canForce && html`<span>To break it here, log in with the admin token or an API key that has the <code>force</code> permission.</span>`}
       </p>
     <//>`}
     ${lock?.delay !== undefined && html`<${Alert} tone="warn" title="Lock delay">
@@ -108,11 +109,11 @@ export function Lock({ visitor, params }) {
     </div>
     ${isChained && why}
     <${Timeline} requests=${requests} since=${history.since} error=${history.error} />
+    ${!isChained && why}
     <${Holders} rows=${allHolders} total=${holding} age=${now - readAt} onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
     <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
-    ${!canForce && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
-    ${!isChained && why}
+    ${!canForce && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
     ${!visitor.operator && html`<${Advice} name=${name} />`}
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}

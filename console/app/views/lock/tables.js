@@ -63,7 +63,7 @@ export function Queue({ rows, total, age, onEvict }) {
       ${!waiter.connected && html`<${Badge} tone="danger">Disconnected<//> `}${client(waiter)}` },
     { name: 'Wants', width: 'm', cell: ({ permits, mode }) => (permits ? plural(permits, 'permit') : mode ? 'Shared' : 'Exclusive') },
     { name: 'Ticket', numeric: true, width: 'm', cell: ({ ticket }) => html`<span class="mono">${ticket}</span>` },
-    { name: 'Waiting for', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },
+    { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },
     ...action('Evict', onEvict),
   ];
   return html`<${Paged} label="Queue" note=${rows && total > rows.length && `the first ${rows.length} of ${count(total)}`} columns=${columns}
