@@ -161,7 +161,7 @@ fn deadlock_text(target: &Target, deadlock: &Deadlock, is_member: bool) -> Strin
     text
 }
 
-/// Describes an edge, for example "ann (ses_3) has waited 2.0s for b, held by bob (ses_4) for 9.1s".
+/// Describes an edge, for example `ann (ses_3) has waited 2.0s for b, held by bob (ses_4) for 9.1s`.
 fn sentence(
     WaitEdge {
         key,
@@ -176,12 +176,12 @@ fn sentence(
         (None, None) => format!("{other} has held {key}{held}"),
         (None, Some(_)) => format!("{key} is reserved for {other}"),
         (Some(waiter), ticket) => {
-            let waited = duration::show(waiter.waited_ms.unwrap_or_default());
+            let elapsed = duration::show(waiter.waited_ms.unwrap_or_default());
             let reason = match ticket {
                 Some(_) => format!("queued behind {other}"),
                 None => format!("held by {other}{held}"),
             };
-            format!("{} has waited {waited} for {key}, {reason}", name(waiter))
+            format!("{} has waited {elapsed} for {key}, {reason}", name(waiter))
         }
     }
 }

@@ -29,10 +29,9 @@ pub(super) fn press(picture: &mut Picture, key: KeyEvent) -> ControlFlow<()> {
         KeyCode::Char('c') if has_control => return ControlFlow::Break(()),
         KeyCode::Char('u') if has_control && is_typing => list.set_filter(String::new()),
         KeyCode::Char(_) if has_control => {}
+        KeyCode::Char(_) if is_typing && list.filter().len() >= KEY_BYTES_MAX => {}
         KeyCode::Char(character) if is_typing => {
-            if list.filter().len() < KEY_BYTES_MAX {
-                list.set_filter(format!("{}{character}", list.filter()));
-            }
+            list.set_filter(format!("{}{character}", list.filter()));
         }
         KeyCode::Backspace if is_typing => {
             let mut filter = list.filter().to_owned();

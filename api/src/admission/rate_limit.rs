@@ -70,10 +70,7 @@ impl<K: Hash + Eq + Clone> Rate<K> {
             "licence-force" => "per licence for forced changes",
             _ => "per address",
         };
-        let detail = format!(
-            "rate limit exceeded: {}/s {subject}",
-            self.per_second
-        );
+        let detail = format!("rate limit exceeded: {}/s {subject}", self.per_second);
         Err(
             Problem::new(Code::RateLimited, detail).rate_limit(RateLimited {
                 policy: self.policy,

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use super::view::{Party, PartyKind};
 use crate::claim::ClaimOptions;
 use crate::ids::SessionId;
+use crate::key_set::KeySet;
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::state::State;
 use crate::state::locks::grant::Grant;
@@ -27,7 +28,7 @@ impl Wait<'_> {
         let set = self.waiter.keys();
         let only = set.is_none().then_some(&self.key);
         only.into_iter()
-            .chain(set.into_iter().flat_map(|set| set.iter()))
+            .chain(set.into_iter().flat_map(KeySet::iter))
     }
 }
 
