@@ -1,12 +1,14 @@
+import type { Request } from 'playwright-core';
 import { describe, expect, test } from 'vitest';
 
 import { deleteApiKey } from '@evermind-sh/sdk';
 
 import { shared } from '../harness/shared.ts';
 import { button, connection, logIn, secretField, show, useChromium } from './support/browser.ts';
+import { IS_FULL_SIZE } from './support/size.ts';
 import { Tenant } from './support/tenant.ts';
 
-/** The most bytes that a browser downloads until it shows the overview, without compression. */
+/** The most bytes that a browser downloads until it shows the overview: files and their headers. */
 const FIRST_LOAD_BYTES_MAX = 200_000;
 
 describe('the login to the console', () => {
@@ -16,10 +18,11 @@ describe('the login to the console', () => {
     const { adminToken, endpoints } = shared();
     const page = await blank();
     const origins = new Set<string>();
-    const files: Promise<Buffer>[] = [];
+    const files: ReturnType<Request['sizes']>[] = [];
+    let isFirstLoad = true;
     page.on('request', (request) => origins.add(new URL(request.url()).origin));
-    page.on('response', (response) => {
-      if (response.ok() && response.request().resourceType() !== 'fetch') files.push(response.body());
+    page.on('requestfinished', (request) => {
+      if (isFirstLoad && request.resourceType() !== 'fetch') files.push(request.sizes());
     });
     await page.goto(url());
     await secretField(page).fill('nobody-has-this');
@@ -28,7 +31,10 @@ describe('the login to the console', () => {
     expect(await secretField(page).inputValue()).toBe('nobody-has-this');
     await logIn(page, adminToken);
     await page.locator('canvas').first().waitFor();
-    const bytes = (await Promise.all(files)).reduce((sum, file) => sum + file.length, 0);
+    isFirstLoad = false;
+    const sizes = await Promise.all(files);
+    const bytes = sizes.reduce((sum, file) => sum + file.responseHeadersSize + file.responseBodySize, 0);
+    if (IS_FULL_SIZE) process.stdout.write(`the first load: ${bytes} bytes\n`);
     expect(bytes).toBeGreaterThan(10_000);
     expect(bytes).toBeLessThan(FIRST_LOAD_BYTES_MAX);
 
