@@ -239,6 +239,9 @@ impl Machine {
             admin,
             ..Access::default()
         };
+        // The seeds in `mutants.toml` were recorded with this draw. Without it, every later random
+        // number would differ. Remove it when they are recorded again.
+        let _ = getrandom::fill(&mut [0; 4]);
         let app = App::new(node.clone(), Limits::default(), access);
         tokio::select! {
             biased;
