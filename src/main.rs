@@ -132,6 +132,11 @@ mod tests {
     }
 
     #[test]
+    fn no_name_or_alias_is_defined_twice() {
+        cli::usage::with_aliases(Cli::command()).debug_assert();
+    }
+
+    #[test]
     fn the_commands_of_other_tools_are_accepted() {
         for (line, name) in [
             ("status --json", "cluster"),

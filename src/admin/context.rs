@@ -33,7 +33,6 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the contexts
-    #[command(visible_alias = "ls")]
     List {
         /// Print JSON
         #[arg(long)]
