@@ -366,7 +366,7 @@ fn commands_find_a_running_dev_on_any_port() {
     let url = second.output["endpoints"][0].as_str().unwrap().to_owned();
     command("lock show k").failed(2, &format!("--url {url}"));
     let in_second = format!("lock show k --url {url}");
-    command(&in_second).failed(3, "not held");
+    command(&in_second).failed(3, "is free");
 
     // Another program may get its ports, so its credentials are no longer sent there.
     second.running.signal(Signal::SIGKILL);
