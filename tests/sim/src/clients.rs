@@ -67,6 +67,8 @@ pub struct Clients {
     pub nodes: Arc<NodeIds>,
     /// The cluster that the clients name in their requests.
     pub cluster: Arc<KnownCluster>,
+    /// The highest log index that any node has applied so far.
+    pub applied: Arc<AtomicU64>,
     /// The clients' random number stream.
     pub rng: Rng,
     /// The trace of the run.

@@ -20,7 +20,7 @@ use self::live_tables::LiveTables;
 use self::names::Names;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
-use crate::clients::directed::{bystanders, hostile, rare};
+use crate::clients::directed::{bystanders, hostile, inspector, rare};
 use crate::invariants::short_joint::ShortJoint;
 use crate::invariants::stable_leader::StableLeader;
 use crate::invariants::{self, ClusterView, Invariant};
@@ -50,6 +50,9 @@ const STAY_US: [u64; 6] = [
 const CHECK_EVERY_US: u64 = 10_000;
 /// Every n-th seed loses its cluster: see [`restore`].
 const RESTORE_EVERY: u64 = 8;
+/// Seeds with this last digit have deadlocks, and read histories and blockers: see [`inspector`].
+/// A random share could be missing from a run of 100 seeds.
+const INSPECTED_DIGIT: u64 = 9;
 /// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
 /// Latency is checked only while there is no fault.
 const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
@@ -158,6 +161,9 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         },
     };
     let is_hostile = run.add_directed_clients(&rng);
+    if seed % 10 == INSPECTED_DIGIT {
+        run.world.add_client(inspector::work);
+    }
     let finished = run.add_spare().and_then(|()| run.trouble());
     let finished = finished.and_then(|()| run.ending(&rng));
     let finished = finished.and_then(|()| run.heal());

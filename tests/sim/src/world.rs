@@ -111,6 +111,7 @@ impl World {
             batches: Arc::new(Batches::new(rng.named("batches"))),
             nodes: Arc::default(),
             cluster: Arc::new(KnownCluster::new(rng.named("known cluster").chance(500))),
+            applied: Arc::default(),
             rng: rng.named("clients"),
             trace: trace.clone(),
             stop: Arc::new(AtomicBool::new(false)),
@@ -447,6 +448,7 @@ impl World {
         if let Some(stranger) = &mut self.stranger {
             stranger.host.tick(TICK_US);
         }
+        (self.clients.applied).fetch_max(self.applied(), Ordering::Relaxed);
         self.clients_host.tick(TICK_US);
         if self.now_us.is_multiple_of(SAVE_TABLES_EVERY_US) {
             for place in self.places.values() {

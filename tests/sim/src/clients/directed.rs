@@ -1,12 +1,15 @@
-//! Clients with a script: a bootstrap, a hostile tenant, rare refusals, and the clients of a restore.
+//! Clients with a script: a bootstrap, a hostile tenant, rare refusals, deadlocks, and the clients
+//! of a restore.
 //!
-//! The hostile tenant and the rare refusals have identities of their own. Their requests are not in
-//! the history, but the checker replays them from the log, and compares the resulting tables and
-//! events with the reference model.
+//! The hostile tenant, the rare refusals and the deadlocks have identities of their own. Their
+//! requests are not in the history, but the checker replays them from the log, and compares the
+//! resulting tables and events with the reference model.
 
 pub mod bootstrap;
 pub mod bystanders;
+mod cycles;
 pub mod hostile;
+pub mod inspector;
 pub mod rare;
 pub mod survivors;
 

@@ -57,6 +57,9 @@ const SITUATIONS: &[&str] = &[
     "client uuid used again",
     "client wait abandoned",
     "clone with data exits",
+    "deadlock named",
+    "deadlock named to a scoped key",
+    "deadlock with options",
     "empty clone waits",
     "events after a cursor",
     "events after a snapshot",
@@ -65,6 +68,10 @@ const SITUATIONS: &[&str] = &[
     "events refused CursorGone",
     "events session_ended",
     "events with heldMs",
+    "history complete for a wait",
+    "history of several pages",
+    "history with a gap",
+    "history with a scoped key",
     "hold-off ended by the operator",
     "restore with join tokens",
     "restore with names",
@@ -83,6 +90,7 @@ const SITUATIONS: &[&str] = &[
     "wait refused LockHeld WindowPassed",
     "wait refused OperationStale",
     "wait refused SessionNotFound",
+    "waits without a deadlock",
 ];
 
 const BOUNDS: &str = "lock/tests/rules/bounds.rs";
