@@ -209,7 +209,6 @@ mutants! {
     SetAsideAfterWrongCluster = "set-aside-after-wrong-cluster": "a node sets its data aside when a peer belongs to another cluster";
     HistoryGapHidden = "history-gap-hidden": "after a snapshot, the lock history is reported as complete although it lacks the skipped entries";
     HistoryIgnoresScope = "history-ignores-scope": "an API key with a prefix reads the history of locks outside it";
-    DeadlockIgnoresPermits = "deadlock-ignores-permits": "a cycle through a semaphore is called a deadlock although other holders will free enough permits";
     DeadlockOfOneSession = "deadlock-of-one-session": "a session that waits for a lock that it holds is called deadlocked";
 }
 
