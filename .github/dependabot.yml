@@ -8,9 +8,9 @@ updates:
       minor:
         update-types: [minor, patch]
     ignore:
-      # Pinned together: see docs/adr/0001-openraft-alpha.md.
+      # Pinned together: see docs/internals/adr/0001-openraft-alpha.md.
       - dependency-name: "openraft*"
-      # The format on disk depends on it: see docs/adr/0004-bincode.md.
+      # The format on disk depends on it: see docs/internals/adr/0004-bincode.md.
       - dependency-name: bincode
   - package-ecosystem: npm
     directory: /sdk/typescript

@@ -1,4 +1,4 @@
-//! Collections for a table of a million locks. See `docs/adr/0008-own-collections.md` for the
+//! Collections for a table of a million locks. See `docs/internals/adr/0008-own-collections.md` for the
 //! measurements against the standard collections.
 //!
 //! - `CowMap`: a sharded map that is frozen in time proportional to its groups, not to its entries.

@@ -1,6 +1,6 @@
 //! The frozen layouts of log entries and records, and their conversion to and from the model.
 //!
-//! A layout never changes (`docs/adr/0010-levels.md`), so a feature that needs more fields adds a
+//! A layout never changes (`docs/internals/adr/0010-levels.md`), so a feature that needs more fields adds a
 //! second layout for the same value. This module decodes every layout into the same in-memory type,
 //! and encodes a value in the oldest layout that can hold it.
 //!

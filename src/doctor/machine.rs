@@ -18,7 +18,7 @@ const WRITE_BYTES: usize = 4_096;
 /// Number of test writes: enough to estimate the 95th percentile.
 const WRITES: usize = 100;
 const WRITES_TIME: Duration = Duration::from_secs(3);
-/// The p95 fsync latency at which a disk is reported as slow, as in docs/alerts.md.
+/// The p95 fsync latency at which a disk is reported as slow, as in docs/operate/alerts.md.
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Free space below which a node logs warnings.

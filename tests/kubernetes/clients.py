@@ -10,7 +10,7 @@ import uuid
 
 CLIENTS = 64
 LOCKS = 32
-# As in the client libraries: docs/clients.md.
+# As in the client libraries: docs/reference/clients.md.
 RETRY_FOR_S = 30
 
 

@@ -1,4 +1,4 @@
-//! A cluster with the deprecated flags moves to seeds, as `docs/operations.md` describes.
+//! A cluster with the deprecated flags moves to seeds, as `docs/operate/upgrade.md` describes.
 
 use std::ffi::OsString;
 use std::fs;

@@ -17,7 +17,7 @@ Modes:
   --redraw   Draw the chart of the last comparison again, without measuring
 
 Common arguments: --only NAME,…  --rounds N  --duration TIME  --evermind FILE  --json
-`MODE --help` builds the benchmark and lists all of them. See also docs/performance.md.")]
+`MODE --help` builds the benchmark and lists all of them. See also docs/concepts/performance.md.")]
 pub(crate) struct Bench {
     /// A mode, then the arguments for the benchmark
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]

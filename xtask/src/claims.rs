@@ -13,10 +13,10 @@ use crate::workspace::Workspace;
 
 /// Pages that publish results of measurements, and must name their commits.
 const PAGES_WITH_RESULTS: [&str; 5] = [
-    "docs/operations.md",
-    "docs/optimization.md",
-    "docs/performance.md",
-    "docs/security.md",
+    "docs/operate/capacity.md",
+    "docs/guides/optimization.md",
+    "docs/concepts/performance.md",
+    "docs/concepts/security.md",
     "docs/internals/verification.md",
 ];
 
@@ -58,7 +58,12 @@ pub(crate) fn run(workspace: &Workspace) -> Result<bool> {
 
 /// Every published page. Lab notes and decision records are dated, and describe an earlier commit.
 fn pages(workspace: &Workspace) -> Result<String> {
-    let args = ["ls-files", "*.md", ":!docs/internals/lab", ":!docs/adr"];
+    let args = [
+        "ls-files",
+        "*.md",
+        ":!docs/internals/lab",
+        ":!docs/internals/adr",
+    ];
     process::output(workspace.program("git", &args))
 }
 

@@ -1,4 +1,4 @@
-//! The definition of every metric. docs/metrics.md, the dashboard and `/metrics` are generated from
+//! The definition of every metric. docs/reference/metrics.md, the dashboard and `/metrics` are generated from
 //! this table.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::table::{ALL, Kind, Metric};
 
-/// Everything after this line in docs/metrics.md is generated.
+/// Everything after this line in docs/reference/metrics.md is generated.
 const MARK: &str = "<!-- Made from api/src/metrics/table.rs by UPDATE_GOLDEN=1 cargo test -p evermind-api metrics -->\n";
 
 fn path(name: &str) -> PathBuf {
@@ -41,7 +41,7 @@ fn shown(metric: &Metric) -> String {
 
 #[test]
 fn every_metric_is_documented() {
-    let before = read("docs/metrics.md");
+    let before = read("docs/reference/metrics.md");
     let (intro, _) = before.split_once(MARK).unwrap();
     let mut text =
         format!("{intro}{MARK}\n| metric | kind | labels | meaning |\n| --- | --- | --- | --- |\n");
@@ -52,7 +52,7 @@ fn every_metric_is_documented() {
         let (name, help) = (shown(metric), metric.help);
         writeln!(text, "| `{name}` | {kind} | {labels} | {help} |").unwrap();
     }
-    check("docs/metrics.md", &text);
+    check("docs/reference/metrics.md", &text);
 }
 
 /// The query of a panel, and the unit of its values.
@@ -136,11 +136,14 @@ fn alerts_use_existing_metrics_and_have_a_runbook() {
     for name in used {
         assert!(names.contains(name), "{name} does not exist");
     }
-    let runbook = read("docs/alerts.md");
+    let runbook = read("docs/operate/alerts.md");
     for line in alerts.lines() {
         if let Some((_, alert)) = line.split_once("- alert: ") {
             let title = format!("\n## {alert}\n");
-            assert!(runbook.contains(&title), "docs/alerts.md lacks {alert}");
+            assert!(
+                runbook.contains(&title),
+                "docs/operate/alerts.md lacks {alert}"
+            );
         }
     }
 }

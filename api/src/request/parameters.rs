@@ -103,14 +103,14 @@ parameters! {
         header("Evermind-Client", name(
             "A client id: 128 random bits, as 32 hexadecimal digits. Together with \
             `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. \
-            See docs/clients.md.", 32, "^[0-9A-Fa-f]{32}$")),
+            See docs/reference/clients.md.", 32, "^[0-9A-Fa-f]{32}$")),
         header("Evermind-Operation", name(
             "The sequence number of this operation, and the operations that the client will not \
-            retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/clients.md.",
+            retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md.",
             OPERATION_BYTES_MAX, VISIBLE));
     Cluster = header("Evermind-Cluster", name(
         "The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` \
-        header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/clients.md.",
+        header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md.",
         29, "^[0-9A-Fa-f]{8}(/[0-9]+)?$"));
     // Any value is accepted, so the schema has no constraints.
     RequestId = header("X-Request-Id", text(

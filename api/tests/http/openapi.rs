@@ -11,7 +11,7 @@ use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Server};
 
 /// The routes that the document omits: the static pages, the console login, and `/metrics` (see
-/// docs/metrics.md).
+/// docs/reference/metrics.md).
 const ABOUT: [&str; 10] = [
     "/",
     "/console",

@@ -130,7 +130,7 @@ impl Waiter for EvermindClient {
     }
 }
 
-/// The operation numbers of a client: see docs/clients.md.
+/// The operation numbers of a client: see docs/reference/clients.md.
 struct Operations {
     client: String,
     sent: u64,

@@ -1,4 +1,4 @@
-//! Remembers which cluster the client belongs to. See "Cluster identity" in `docs/clients.md`.
+//! Remembers which cluster the client belongs to. See "Cluster identity" in `docs/reference/clients.md`.
 
 use evermind_protocol::{CLUSTER_HEADER, ClusterIdentity};
 use http::{HeaderMap, HeaderValue};

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/alerts.md has the runbook for each.
+# Alerts for Prometheus. docs/operate/alerts.md has the runbook for each.
 # Each cluster needs a scrape job of its own, whose name begins with `evermind`.
 # `promtool test rules deploy/observe/alerts.test.yaml` shows when each one fires.
 groups:

@@ -88,7 +88,7 @@ impl Frozen {
     /// - Waiters and the old nodes' unacknowledged operations are dropped.
     /// - Results stored under an idempotency key are kept.
     /// - The records of clients that use sequence numbers are dropped. Their retries are then
-    ///   refused rather than applied twice: see `docs/clients.md`.
+    ///   refused rather than applied twice: see `docs/reference/clients.md`.
     pub fn into_restored(
         self,
         restoration: Restoration,

@@ -2,7 +2,7 @@
 //!
 //! Each client uses what it gets for at most [`HOLD_MS`]. Then the oldest request is served at
 //! least once in that time, which bounds every wait. The bounds and the order are defined in
-//! `docs/spec.md`.
+//! `docs/reference/spec.md`.
 
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, KeyId, KeySet, LockKeys, LockMode, Operation,

@@ -77,7 +77,7 @@ impl Samples {
             assert_eq!(
                 now.split_once(' ').map(|(_, rest)| rest),
                 line.split_once(' ').map(|(_, rest)| rest),
-                "a format has changed: see docs/adr/0010-levels.md"
+                "a format has changed: see docs/internals/adr/0010-levels.md"
             );
             self.0.remove(&layout(line));
         }

@@ -1,4 +1,4 @@
-//! The reference model: an executable form of `docs/spec.md` that computes each log entry's result.
+//! The reference model: an executable form of `docs/reference/spec.md` that computes each log entry's result.
 //!
 //! It was written from the specification and shares no code with the server's lock table. Where the
 //! two differ, one of them is wrong. It uses plain maps, and scans them where that is simpler.

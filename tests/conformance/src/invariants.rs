@@ -54,7 +54,7 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Checks `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]` (docs/clients.md).
+/// Checks `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]` (docs/reference/clients.md).
 fn check_header(header: &str) -> Result<()> {
     let pair = |text: &str, separator: char| -> Result<(u64, u64)> {
         let (first, second) = text.split_once(separator).context("expected two numbers")?;

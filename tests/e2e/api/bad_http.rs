@@ -11,7 +11,7 @@ use crate::harness::http::{Connection, Request};
 
 use table::{BODY, Closed, Expect, acquire};
 
-/// `docs/limits.md` allows 5 s for the head and 10 s for the body. The rest is for a busy machine.
+/// `docs/reference/limits.md` allows 5 s for the head and 10 s for the body. The rest is for a busy machine.
 const HEADER_WITHIN: Duration = Duration::from_secs(5 + 4);
 const BODY_WITHIN: Duration = Duration::from_secs(10 + 4);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

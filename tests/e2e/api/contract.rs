@@ -1,4 +1,4 @@
-//! The contract of `docs/spec.md` on an idle cluster: every lock operation, every error that a
+//! The contract of `docs/reference/spec.md` on an idle cluster: every lock operation, every error that a
 //! correct client can get, and the read endpoints.
 
 use std::time::Duration;

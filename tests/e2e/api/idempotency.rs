@@ -1,4 +1,4 @@
-//! `docs/spec.md`, "Repeating a request": a repeated operation, at any node, changes nothing and
+//! `docs/reference/spec.md`, "Repeating a request": a repeated operation, at any node, changes nothing and
 //! reports the current state.
 
 use serde_json::json;

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::harness::cluster::NODES;
 use crate::harness::{TestCluster, until};
 
-const DOCUMENTED: &str = include_str!("../../../docs/metrics.md");
+const DOCUMENTED: &str = include_str!("../../../docs/reference/metrics.md");
 /// Metrics that are absent from a cluster without certificates and backups.
 const NOT_HERE: [&str; 3] = [
     "evermind_tls_certificate_expiry_timestamp_seconds",

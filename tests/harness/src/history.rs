@@ -94,7 +94,7 @@ impl History {
     }
 }
 
-/// Parses the body of `POST /lock/acquire`, with the defaults of `docs/spec.md`.
+/// Parses the body of `POST /lock/acquire`, with the defaults of `docs/reference/spec.md`.
 pub fn acquire(body: &Value) -> Op {
     let number = |field: &str, default| body[field].as_u64().unwrap_or(default);
     Op::Acquire {

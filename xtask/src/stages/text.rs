@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn pages_named_in_a_comment_are_found() {
         assert_eq!(
-            in_comments("/// See `docs/spec.md`, \"X\"."),
-            ["docs/spec.md"]
+            in_comments("/// See `docs/reference/spec.md`, \"X\"."),
+            ["docs/reference/spec.md"]
         );
         assert_eq!(in_comments("*.md files"), [""; 0]);
     }

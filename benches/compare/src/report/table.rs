@@ -1,4 +1,4 @@
-//! The tables of docs/performance.md.
+//! The tables of docs/concepts/performance.md.
 
 use std::fmt::Write as _;
 

@@ -30,7 +30,7 @@ func Now() Moment {
 }
 
 // Deadline returns the end of a span of cluster time that began after m. It subtracts 1 %, because
-// the cluster's clock may run that much faster (docs/time.md).
+// the cluster's clock may run that much faster (docs/concepts/time.md).
 func (m Moment) Deadline(span time.Duration) Moment {
 	span -= span / 100
 	return Moment{Mono: m.Mono + span, Wall: m.Wall + span}

@@ -7,7 +7,7 @@ import (
 )
 
 // cluster is the cluster with the highest first fencing token that has responded. See "Cluster
-// identity" in docs/clients.md.
+// identity" in docs/reference/clients.md.
 type cluster struct {
 	mu    sync.Mutex
 	id    string

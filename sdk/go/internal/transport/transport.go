@@ -1,5 +1,5 @@
 // Package transport sends calls to the nodes of one cluster, with retries, hedging, failover,
-// batching and once-only operations. docs/clients.md describes the protocol.
+// batching and once-only operations. docs/reference/clients.md describes the protocol.
 package transport
 
 import (

@@ -11,7 +11,7 @@ Duration: TypeAlias = float | timedelta
 """A number of seconds, or a `timedelta`."""
 
 DAY = 86_400.0
-# The clocks of two machines are assumed to drift apart by at most 1 % (docs/time.md).
+# The clocks of two machines are assumed to drift apart by at most 1 % (docs/concepts/time.md).
 _DRIFT = 0.01
 
 # A lease expires while the machine sleeps, so the clock has to count that time. `time.monotonic`

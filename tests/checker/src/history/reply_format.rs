@@ -1,4 +1,4 @@
-//! S: checks reply bodies against `docs/spec.md` sections 2 and 3.
+//! S: checks reply bodies against `docs/reference/spec.md` sections 2 and 3.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The HTTP reply to each outcome: the table in `docs/spec.md` section 3.
+//! The HTTP reply to each outcome: the table in `docs/reference/spec.md` section 3.
 
 use evermind_lock::outcome::{HeldReason, Limit, MemberRefusal, Outcome, Refusal, RevokeReason};
 

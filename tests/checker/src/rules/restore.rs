@@ -1,7 +1,7 @@
 //! The rules for a history in which the cluster was lost and restored from a backup.
 //!
 //! M, F1, F2 and X hold across the restore. The other rules of [`super::check_history`] do not: the
-//! restored cluster has lost every operation after the backup. See `docs/durability.md`.
+//! restored cluster has lost every operation after the backup. See `docs/concepts/durability.md`.
 
 use super::{counts, describe, fenced_store, mutual_exclusion, token_order, token_unique};
 use crate::check::Check;

@@ -1,4 +1,4 @@
-//! The limits of `docs/limits.md`, defined independently so that the model cannot share a mistake
+//! The limits of `docs/reference/limits.md`, defined independently so that the model cannot share a mistake
 //! with the server.
 
 mod pinned;

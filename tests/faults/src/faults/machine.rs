@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::faults::messages::TOO_MANY_FILES;
 use crate::system::tool;
 
-/// The limit that docs/operations.md gives for SIGTERM.
+/// The limit that docs/operate/failures.md gives for SIGTERM.
 const STOPS_WITHIN: Duration = Duration::from_secs(15);
 
 /// SIGTERM to the leader: it transfers leadership before it exits.

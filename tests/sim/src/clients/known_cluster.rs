@@ -1,4 +1,4 @@
-//! The `Evermind-Cluster` header, as `docs/spec.md` specifies it for clients.
+//! The `Evermind-Cluster` header, as `docs/reference/spec.md` specifies it for clients.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,5 +1,5 @@
 //! A duplicate of an opening request is delayed, as in a proxy, while its client finishes at
-//! another node. See "What can still go wrong" in `docs/clients.md`.
+//! another node. See "What can still go wrong" in `docs/reference/clients.md`.
 
 use std::sync::mpsc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-"""The choice of an endpoint, and the identity of the cluster (docs/clients.md)."""
+"""The choice of an endpoint, and the identity of the cluster (docs/reference/clients.md)."""
 
 import random
 import re

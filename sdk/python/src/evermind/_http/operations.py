@@ -1,4 +1,4 @@
-"""Numbered operations, which take effect once despite retries (docs/clients.md)."""
+"""Numbered operations, which take effect once despite retries (docs/reference/clients.md)."""
 
 import os
 

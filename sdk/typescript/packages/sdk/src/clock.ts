@@ -7,7 +7,7 @@ export interface Moment {
   readonly wall: number;
 }
 
-/** Safety margin for different clock rates of two machines: 1% (docs/time.md). */
+/** Safety margin for different clock rates of two machines: 1% (docs/concepts/time.md). */
 const DRIFT = 0.01;
 
 /** Monotonic time in ms. */

@@ -110,7 +110,7 @@ export interface OptimizeOptions extends CallOptions {
 
 /**
  * Usage statistics of the busiest locks over the last 15 to 30 minutes, with recommended settings.
- * See docs/optimization.md.
+ * See docs/guides/optimization.md.
  */
 export type LockStatistics = Schemas['LockStatistics'];
 

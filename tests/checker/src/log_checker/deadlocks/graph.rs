@@ -1,4 +1,4 @@
-//! Finds the waits that can never be granted, by the definition in `docs/spec.md`.
+//! Finds the waits that can never be granted, by the definition in `docs/reference/spec.md`.
 
 use std::collections::BTreeSet;
 

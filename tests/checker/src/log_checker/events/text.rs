@@ -1,4 +1,4 @@
-//! Events as `docs/spec.md` describes them.
+//! Events as `docs/reference/spec.md` describes them.
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};

@@ -2,7 +2,7 @@ import type { Sender } from './exchange.js';
 
 /**
  * Makes every request name the cluster with the highest first fencing token that has responded so
- * far, so that other clusters refuse it. See "Cluster identity" in `docs/clients.md`.
+ * far, so that other clusters refuse it. See "Cluster identity" in `docs/reference/clients.md`.
  */
 export function inOneCluster({ send, defer }: Sender): Sender {
   let known: string | undefined;

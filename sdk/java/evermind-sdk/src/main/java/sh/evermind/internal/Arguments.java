@@ -4,7 +4,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Objects;
 
-/** Checks arguments against the server's limits (docs/spec.md). */
+/** Checks arguments against the server's limits (docs/reference/spec.md). */
 public final class Arguments {
   public static final long DAY_MS = 86_400_000;
 

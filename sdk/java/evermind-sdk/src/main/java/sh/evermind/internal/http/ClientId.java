@@ -49,7 +49,7 @@ final class ClientId {
     heard = Moment.now();
   }
 
-  /** Returns the value of {@code Evermind-Operation} (docs/clients.md). */
+  /** Returns the value of {@code Evermind-Operation} (docs/reference/clients.md). */
   String header(long sequence) {
     StringBuilder header = new StringBuilder().append(sequence).append('/').append(open.first());
     char separator = ';';

@@ -7,7 +7,7 @@ import java.time.Duration;
  * the wall clock can be set, so neither is enough.
  */
 public record Moment(double monotonic, double wall) {
-  /** The margin for the different clock rates of two machines (docs/time.md). */
+  /** The margin for the different clock rates of two machines (docs/concepts/time.md). */
   private static final double DRIFT = 0.01;
 
   private static final long ORIGIN_NANOS = System.nanoTime();
