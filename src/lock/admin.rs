@@ -97,7 +97,7 @@ impl Target {
     }
 }
 
-/// Whether a change can succeed on a free lock. If so, "not held" would be a misleading error.
+/// The locks that a change can succeed on. If free locks are included, "not held" would mislead.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Applies {
     ToHeldLock,

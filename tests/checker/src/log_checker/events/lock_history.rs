@@ -51,11 +51,11 @@ fn check_listing(
         }
         request.compare(record, complete_ms)?;
     }
-    if let Some(pair) = records
+    if let Some([first, second]) = records
         .windows(2)
         .find(|pair| rank(pair[0]) < rank(pair[1]))
     {
-        return Err(format!("{} precedes {}", pair[0], pair[1]));
+        return Err(format!("{first} precedes {second}"));
     }
 
     // 2. No request is missing. A listing that was not read to its end reaches back to the end of

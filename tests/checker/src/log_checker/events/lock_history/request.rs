@@ -211,7 +211,7 @@ fn end(event: &LockEvent) -> Option<&'static str> {
     }
 }
 
-/// Replaces the owner and the mode of a record with those of an event.
+/// Copies the owner and the mode from an event to a record.
 fn label(record: &mut Value, event: &LockEvent) {
     if let Some(fields) = record.as_object_mut() {
         fields.retain(|name, _| !["owner", "mode", "permits", "limit"].contains(&name.as_str()));
