@@ -10,7 +10,7 @@
 //! | version | since | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | |
-//! | 2 | | see [`crate::command::Action::level`] and [`crate::record::Record::level`] |
+//! | 2 | 0.2.0 | see [`crate::command::Action::level`] and [`crate::record::Record::level`] |
 //!
 //! Existing encodings never change. A new feature adds a layout to `format/`, with a higher
 //! version. A changed rule applies from its version on.

@@ -3,7 +3,7 @@ module evermind.sh/evermind/integrations/evermindk8s
 go 1.26.0
 
 require (
-	evermind.sh/evermind v0.1.0
+	evermind.sh/evermind v0.2.0
 	github.com/go-logr/logr v1.4.3
 	go.uber.org/goleak v1.3.0
 	k8s.io/apimachinery v0.37.2
