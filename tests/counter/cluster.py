@@ -1,4 +1,4 @@
-"""A cluster of three nodes, whose leader can be killed."""
+"""A development cluster, whose leader can be killed."""
 
 import json
 import os
@@ -12,11 +12,21 @@ from http.client import HTTPException
 from support import read_line, start, until
 
 
+def clean_environment(directory):
+    """Returns this process's variables without the user's settings, contexts and proxies."""
+    clean = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith(("EVERMIND_", "PG")) and not name.lower().endswith("_proxy")
+    }
+    return {**clean, "XDG_CONFIG_HOME": str(directory), "XDG_RUNTIME_DIR": str(directory)}
+
+
 class Cluster:
-    def __init__(self, stack):
+    def __init__(self, stack, nodes=3):
         self.kills = 0
         self._stack = stack
-        directory = tempfile.mkdtemp(prefix="evermind-counter-")
+        directory = tempfile.mkdtemp(prefix="evermind-cluster-")
 
         @stack.push
         def clean_up(error, *_):
@@ -25,16 +35,10 @@ class Cluster:
             else:
                 shutil.rmtree(directory)
 
-        # The user's settings, contexts and proxies must not apply.
-        clean = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith(("EVERMIND_", "PG")) and not name.lower().endswith("_proxy")
-        }
-        clean.update(XDG_CONFIG_HOME=directory, XDG_RUNTIME_DIR=directory)
+        clean = clean_environment(directory)
         self._options = {"env": clean, "stderr": stack.enter_context(open(f"{directory}/stderr.log", "ab"))}
         binary = os.environ.get("EVERMIND_BIN", "evermind")
-        command = [binary, "dev", "--port", "0", "--json", "--data-dir", f"{directory}/data"]
+        command = [binary, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))
         self._nodes, self._key = dev["nodes"], dev["apiKey"]
         self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -48,6 +48,12 @@ class Database:
         self.environment["PGUSER"], self.environment["PGPASSWORD"] = read_line("pg_virtualenv", server).split()
         self._run(SCHEMA)
 
+    def create(self, name):
+        """Creates an empty database in this server, and returns the variables that select it."""
+        self._run(f"CREATE DATABASE {name}")
+        url = "postgresql://{PGUSER}:{PGPASSWORD}@{PGHOST}:{PGPORT}/".format(**self.environment)
+        return {**self.environment, "PGDATABASE": name, "DATABASE_URL": url + name}
+
     def value(self):
         return self._run("SELECT value FROM counters")[0][0]
 

@@ -9,7 +9,7 @@
   </parent>
 
   <artifactId>evermind-examples</artifactId>
-  <description>The examples of the README. Not published.</description>
+  <description>The examples of the README and the guides. Not published.</description>
 
   <properties>
     <maven.install.skip>true</maven.install.skip>

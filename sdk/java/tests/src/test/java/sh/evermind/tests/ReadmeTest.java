@@ -63,6 +63,7 @@ class ReadmeTest {
   }
 
   private static String unindented(String code) {
-    return code.replaceAll("(?m)^ +", "");
+    // The comments in brackets mark regions that other pages include.
+    return code.replaceAll("(?m)^ +(// \\[.*\n)?", "");
   }
 }
