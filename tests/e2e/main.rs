@@ -16,3 +16,4 @@ mod cli;
 mod cluster;
 mod load;
 mod locks;
+mod releases;

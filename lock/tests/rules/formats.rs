@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 
 use bincode::config::standard;
+use bincode::error::DecodeError;
 use bincode::serde::{decode_from_slice, encode_to_vec};
 use evermind_lock::command::Action;
 use evermind_lock::outcome::{Outcome, Refusal};
@@ -17,6 +18,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats.txt");
+
+/// The highest cluster version of a release. No layout can be added at or below it: the nodes of
+/// that release would claim to support the layout, and fail to read it.
+const RELEASED: u8 = 2;
 
 /// The longest line for each kind: it has the most optional parts.
 #[derive(Default)]
@@ -32,11 +37,24 @@ fn line<T: Serialize + Debug>(value: &T) -> String {
     format!("{line} {text}")
 }
 
-fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
+fn read<T: DeserializeOwned>(hex: &str) -> Result<T, DecodeError> {
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let bytes: Vec<_> = (0..hex.len()).step_by(2).map(byte).collect();
-    let read = decode_from_slice::<T, _>(&bytes, standard());
-    read.map_or_else(|error| error.to_string(), |(value, _)| line(&value))
+    decode_from_slice(&bytes, standard()).map(|(value, _)| value)
+}
+
+fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
+    read::<T>(hex).map_or_else(|error| error.to_string(), |value| line(&value))
+}
+
+/// Returns the cluster version of an action or a record. Other values have none of their own.
+fn level(line: &str) -> Option<u8> {
+    let hex = line.split(' ').nth(1).unwrap();
+    match line.split(':').next().unwrap() {
+        "Action" => Some(read::<Action>(hex).unwrap().level()),
+        "Record" => Some(read::<Record>(hex).unwrap().level()),
+        _ => None,
+    }
 }
 
 /// Returns a value after encoding and decoding it.
@@ -82,6 +100,10 @@ impl Samples {
             self.0.remove(&layout(line));
         }
         for (kind, line) in self.0 {
+            assert!(
+                level(&line).is_none_or(|level| level > RELEASED),
+                "{kind} is new, and needs a cluster version above {RELEASED}"
+            );
             assert!(
                 update,
                 "{kind} is new: UPDATE_GOLDEN=1 cargo test -p evermind-lock --test rules scripts"

@@ -1,0 +1,118 @@
+//! Data that a release has written, which every later version must read.
+//!
+//! `releases/VERSION.tar.gz` has a data directory, a backup, and the responses that the release
+//! gave after a start from that directory. An archive is never changed or deleted.
+
+mod node;
+mod recording;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use self::node::{API_KEY, Node};
+
+const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/releases");
+
+fn tar(verb: &str, archive: &Path, dir: &Path, members: &[&str]) {
+    let mut tar = Command::new("tar");
+    tar.args([verb, "--numeric-owner", "-f"]).arg(archive);
+    let status = tar.arg("-C").arg(dir).args(members).status().unwrap();
+    assert!(status.success(), "{tar:?}");
+}
+
+/// Returns a stopped node with the data of each release.
+fn releases() -> Vec<Node> {
+    let files = fs::read_dir(ARCHIVES).unwrap();
+    let archives = files.map(|file| file.unwrap().path());
+    let unpack = |archive: PathBuf| {
+        let node = Node::prepare();
+        tar("-xz", &archive, node.dir(), &[]);
+        node
+    };
+    let is_archive = |path: &PathBuf| path.extension().is_some_and(|end| end == "gz");
+    let nodes: Vec<_> = archives.filter(is_archive).map(unpack).collect();
+    assert!(!nodes.is_empty(), "{ARCHIVES} has no archive");
+    nodes
+}
+
+fn exchanges(node: &Node) -> Vec<Value> {
+    serde_json::from_slice(&fs::read(node.dir().join("exchanges.json")).unwrap()).unwrap()
+}
+
+/// Compares JSON values. A later version may add fields.
+fn includes(actual: &Value, recorded: &Value) -> bool {
+    match (actual, recorded) {
+        (Value::Object(actual), Value::Object(recorded)) => (recorded.iter())
+            .all(|(name, value)| actual.get(name).is_some_and(|now| includes(now, value))),
+        (Value::Array(actual), Value::Array(recorded)) => {
+            actual.len() == recorded.len()
+                && actual.iter().zip(recorded).all(|(a, b)| includes(a, b))
+        }
+        _ => actual == recorded,
+    }
+}
+
+fn assert_responds_as_recorded(node: &Node) {
+    node.start();
+    for exchange in exchanges(node) {
+        let response = node.respond(&exchange["request"]);
+        assert!(
+            includes(&response, &exchange["response"]),
+            "recorded: {exchange}\nnow: {response}"
+        );
+    }
+    // A node that cannot read its checkpoint logs that, and rebuilds it from the log.
+    let log = node.log_text();
+    assert!(
+        !log.contains("cannot be used") && !log.contains("ERROR"),
+        "{log}"
+    );
+}
+
+#[test]
+fn the_data_directory_of_each_release_opens() {
+    releases().iter().for_each(assert_responds_as_recorded);
+}
+
+/// Fails if a rule of a released cluster version has changed.
+#[test]
+fn the_log_of_each_release_replays_to_the_recorded_state() {
+    for node in releases() {
+        fs::remove_dir_all(node.dir().join("data/table")).unwrap();
+        assert_responds_as_recorded(&node);
+    }
+}
+
+#[test]
+fn the_backup_of_each_release_is_restored() {
+    for node in releases() {
+        fs::remove_dir_all(node.dir().join("data")).unwrap();
+        node.run("restore --from backup --data-dir data");
+        node.start();
+        let exchanges = exchanges(&node);
+        let reads = exchanges.iter().filter(|exchange| {
+            let path = exchange["request"]["path"].as_str().unwrap();
+            path.starts_with("/v1/locks?key=leased/") && exchange["request"]["bearer"] == API_KEY
+        });
+        let compared = reads.map(|read| {
+            let response = node.respond(&read["request"]);
+            assert!(includes(&response, &read["response"]), "{read}\n{response}");
+        });
+        assert_ne!(compared.count(), 0);
+    }
+}
+
+#[test]
+fn this_version_has_an_archive() {
+    let archive = Path::new(ARCHIVES).join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
+    if !archive.exists() && std::env::var_os("UPDATE_GOLDEN").is_some() {
+        recording::record(&archive);
+    }
+    assert!(
+        archive.exists(),
+        "UPDATE_GOLDEN=1 cargo test -p evermind --test e2e this_version_has_an_archive"
+    );
+}

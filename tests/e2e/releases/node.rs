@@ -1,0 +1,115 @@
+//! A cluster of one node, with fixed credentials so that it can start from recorded data.
+
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::harness::command::run;
+use crate::harness::http::{Answer, Connection, Request};
+use crate::harness::ports::Ports;
+use crate::harness::process::{NodeProcess, evermind};
+use crate::harness::until;
+
+pub(super) const API_KEY: &str =
+    "evk_0000000000000000000000000000000000000000000000000000000000000000";
+pub(super) const ADMIN_TOKEN: &str = "the-admin-token-of-the-recorded-clusters";
+const WITHIN: Duration = Duration::from_mins(1);
+
+pub(super) struct Node {
+    process: NodeProcess,
+    peer: SocketAddr,
+    dir: TempDir,
+    _ports: Ports,
+}
+
+impl Node {
+    pub(super) fn prepare() -> Self {
+        let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
+        let [http, peer] = [0, 1].map(|at| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.port(at))));
+        let (data, log) = (dir.path().join("data"), dir.path().join("node.log"));
+        let words = format!(
+            "serve --name one --seeds {peer} --listen {http} --peer-listen {peer} \
+             --advertise-peer {peer} --admin-token {ADMIN_TOKEN} \
+             --cluster-secret the-secret-of-the-recorded-clusters --data-dir"
+        );
+        let mut arguments: Vec<OsString> = words.split(' ').map(OsString::from).collect();
+        arguments.push(data.clone().into());
+        Self {
+            process: NodeProcess::new(1, http, data, log, arguments),
+            peer,
+            dir,
+            _ports: ports,
+        }
+    }
+
+    /// The parent of the data directory `data`, and the working directory of commands.
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub(super) fn log_text(&self) -> String {
+        self.process.log_text()
+    }
+
+    pub(super) fn bootstrap(&self) {
+        self.process.start();
+        self.run(&format!("cluster bootstrap {}", self.peer));
+    }
+
+    /// Starts the node on existing data, and waits until it is ready.
+    pub(super) fn start(&self) {
+        self.process.start();
+        until("the node is ready", WITHIN, || {
+            assert!(self.process.is_running(), "{}", self.log_text());
+            let answer = self.send(&Request::get("/readyz")).ok()?;
+            (answer.status == 200).then_some(())
+        });
+    }
+
+    pub(super) fn stop(&self, signal: Signal) {
+        self.process.signal(signal);
+        self.process.exit(WITHIN).unwrap();
+    }
+
+    /// Runs a command with space-separated arguments, which must succeed. Returns its output.
+    pub(super) fn run(&self, words: &str) -> String {
+        let mut command = evermind();
+        (command.args(words.split(' ')).current_dir(self.dir()))
+            .env("EVERMIND_BASE_URL", format!("http://{}", self.process.http))
+            .env("EVERMIND_API_KEY", API_KEY)
+            .env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN);
+        let ended = run(command, WITHIN);
+        assert!(ended.status.success(), "{words}: {ended:?}");
+        ended.stdout.trim().to_owned()
+    }
+
+    /// Sends `{path, bearer, body?, idempotencyKey?}`, and returns `{status, body}`.
+    pub(super) fn respond(&self, request: &Value) -> Value {
+        let path = request["path"].as_str().unwrap();
+        let mut http = match request.get("body") {
+            Some(body) => Request::json(path, body),
+            None => Request::get(path),
+        };
+        if let Some(key) = request["idempotencyKey"].as_str() {
+            http = http.with("Idempotency-Key", key);
+        }
+        let http = http.bearer(request["bearer"].as_str().unwrap());
+        let answer = self.send(&http).unwrap();
+        json!({ "status": answer.status, "body": answer.json() })
+    }
+
+    fn send(&self, request: &Request) -> std::io::Result<Answer> {
+        Connection::open(self.process.http)?.call(request, WITHIN)
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.process.kill();
+    }
+}
