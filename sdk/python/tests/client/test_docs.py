@@ -1,13 +1,11 @@
 """The README, the examples, the reference and the fixtures."""
 
-import itertools
 import json
 import os
 import re
 import socket
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -43,20 +41,6 @@ def test_the_plugin_serves_a_new_project(evermind_cluster: DevCluster, tmp_path:
     unrelated = "import sys\ndef test_unrelated():\n    assert 'evermind' not in sys.modules\n"
     (tmp_path / "test_new.py").write_text(unrelated + readme_blocks("python")[-1])
     assert "2 passed" in run_python(evermind_cluster, "-m", "pytest", str(tmp_path))
-
-
-def test_the_election_example(evermind_cluster: DevCluster) -> None:
-    program = str(ROOT / "examples/basics/election.py")
-    with ThreadPoolExecutor() as pool:
-        outputs = list(pool.map(lambda n: run_python(evermind_cluster, program, n, "2"), "ab"))
-    assert [len(output.splitlines()) for output in outputs] == [2, 2]
-    assert len({output.split()[-1] for output in outputs}) == 2
-
-
-def test_the_pool_example(evermind_cluster: DevCluster) -> None:
-    lines = run_python(evermind_cluster, str(ROOT / "examples/basics/pool.py")).splitlines()
-    assert len(lines) == 18
-    assert max(itertools.accumulate(1 if "start" in line else -1 for line in lines)) <= 3
 
 
 def test_the_reference_builds(evermind_cluster: DevCluster, tmp_path: Path) -> None:

@@ -1,0 +1,5 @@
+import { Evermind } from '@evermind-sh/sdk';
+
+for await (const leader of new Evermind().observeLeader('scheduler')) {
+  console.log(`leader: ${leader?.value ?? 'none'}`);
+}
