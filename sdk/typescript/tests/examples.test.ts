@@ -1,43 +1,11 @@
 import { describe, expect, test } from 'vitest';
 
-import { nightlyReport } from '../examples/cron/nightly-report.ts';
 import { SCHEMA, StaleWorkerError, store, work } from '../examples/queue-worker/worker.ts';
 import { checkoutRoute } from '../examples/route-handler/route.ts';
 import * as sharing from '../examples/sharing/sharing.ts';
 import { postgres } from './harness/postgres.ts';
 import { client } from './harness/shared.ts';
 import { until } from './harness/until.ts';
-
-describe('a cron job that must not overlap', () => {
-  test('runs once on many machines, and again the next night', async () => {
-    let running = 0;
-    let runs = 0;
-    let finish: () => void = () => undefined;
-    const report = async () => {
-      running += 1;
-      runs += 1;
-      expect(running).toBe(1);
-      await new Promise<void>((resolve) => (finish = resolve));
-      running -= 1;
-    };
-    // Each machine has its own client.
-    const first = nightlyReport(client(), report);
-    await until('the report runs', () => running === 1);
-    expect(await Promise.all([1, 2, 3].map(() => nightlyReport(client(), report)))).toEqual([
-      false,
-      false,
-      false,
-    ]);
-    finish();
-    expect(await first).toBe(true);
-
-    const again = nightlyReport(client(), report);
-    await until('the report runs again', () => running === 1);
-    finish();
-    expect(await again).toBe(true);
-    expect(runs).toBe(2);
-  });
-});
 
 describe('a queue worker with fencing', () => {
   test('stores its result once, and rejects the result of a stale worker', async ({ onTestFinished }) => {

@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	"evermind.sh/evermind"
+)
+
+const minHold = time.Minute
+
+func main() {
+	if err := run(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	client, err := evermind.New(evermind.Config{})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	lock, err := client.TryLock(ctx, "nightly-report", evermind.WithLease(minHold))
+	if errors.Is(err, evermind.ErrNotAcquired) {
+		fmt.Println("skipped")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	started := time.Now()
+	err = buildReport(lock.Context())
+	return errors.Join(err, lock.UnlockAfter(ctx, minHold-time.Since(started)))
+}
+
+// buildReport is the job. A long job must stop when ctx is done.
+func buildReport(ctx context.Context) error {
+	fmt.Println("building the report")
+	return ctx.Err()
+}

@@ -1,0 +1,28 @@
+import java.time.Duration;
+import java.util.Optional;
+import sh.evermind.Evermind;
+import sh.evermind.HeldLock;
+import sh.evermind.LockRequest;
+
+public class CronJob {
+  private static final Duration MIN_HOLD = Duration.ofMinutes(1);
+
+  public static void main(String[] args) throws InterruptedException {
+    try (Evermind evermind = Evermind.create()) {
+      Optional<HeldLock> lock =
+          evermind.tryLock(LockRequest.of("nightly-report").withLease(MIN_HOLD));
+      if (lock.isEmpty()) {
+        System.out.println("skipped");
+        return;
+      }
+      long started = System.nanoTime();
+      try {
+        // The job goes here. A long job must call ensureHeld() between its steps.
+        System.out.println("building the report");
+      } finally {
+        Duration rest = MIN_HOLD.minusNanos(System.nanoTime() - started);
+        lock.get().release(rest.isNegative() ? Duration.ZERO : rest);
+      }
+    }
+  }
+}
