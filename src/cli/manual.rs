@@ -54,3 +54,6 @@ fn write_pages(directory: &Path, cli: Command) -> Result<(), Failure> {
             .hint("name a directory that this user can write to")
     })
 }
+
+#[cfg(test)]
+mod tests;
