@@ -90,7 +90,7 @@ class Runner:
             paths += self._paths[client]
         environment = Cluster(stack, nodes=1).environment if run.page.has_cluster else clean_environment(directory)
         environment["PATH"] = os.pathsep.join([*map(str, paths), os.environ["PATH"]])
-        environment["EVERMIND"] = str(self._clone)
+        environment |= {"EVERMIND": str(self._clone), "TMPDIR": str(directory)}
         # Without cached bytecode, every Python program would compile the client again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         # The package managers keep their registries, although the configuration directory has moved.
