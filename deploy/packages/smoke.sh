@@ -8,7 +8,7 @@
 # shellcheck disable=SC2016,SC2317 # Inner shells expand variables. Functions are called by name.
 set -euo pipefail
 
-readonly CHECKS=(checksums archive aarch64 wheel npm deb rpm image)
+readonly CHECKS=(checksums docs archive aarch64 wheel npm deb rpm image)
 readonly WHEEL_MS_MAX=15000
 SELF=$(realpath "${BASH_SOURCE[0]}")
 
@@ -51,6 +51,11 @@ check_checksums() {
     cd "$PACKAGES"
     sha256sum --check --strict SHA256SUMS
     diff <(cut -c67- SHA256SUMS | sort) <(find . -type f ! -name SHA256SUMS -printf '%P\n' | sort)
+}
+
+check_docs() {
+    tar -xzf "$PACKAGES"/evermind-docs-*.tar.gz --strip-components=1
+    ls index.html docs/README.html searchindex*.js
 }
 
 check_archive() {

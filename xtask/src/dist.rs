@@ -9,6 +9,7 @@ mod image;
 mod npm;
 pub(crate) mod pgo;
 mod release;
+pub(crate) mod site;
 mod system;
 mod wheel;
 
@@ -23,12 +24,13 @@ use crate::process;
 use crate::workspace::Workspace;
 
 /// The required programs, and the command that installs each.
-const TOOLS: [(&str, &str); 8] = [
+const TOOLS: [(&str, &str); 9] = [
     ("buildah", "apt-get install buildah"),
     ("cargo-auditable", "cargo install --locked cargo-auditable"),
     ("cargo-cyclonedx", "cargo install --locked cargo-cyclonedx"),
     ("cargo-zigbuild", "pip install cargo-zigbuild ziglang"),
     ("dpkg-deb", "apt-get install dpkg"),
+    ("mdbook", site::INSTALL),
     ("npm", "apt-get install npm"),
     ("rpmbuild", "apt-get install rpm"),
     ("wheel", "pip install wheel"),
@@ -78,6 +80,7 @@ pub(crate) fn build(workspace: &Workspace, dist: &Dist) -> Result<PathBuf> {
         system::deb(&release, binary)?;
         system::rpm(&release, binary)?;
     }
+    archive::documentation(&release)?;
     npm::build(&release, &binaries)?;
     image::build(&release, &binaries)?;
 

@@ -1,15 +1,20 @@
 //! `cargo xtask faults`: builds the server and the fault matrix, and runs the matrix.
 
-use anyhow::Result;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::process;
+use crate::stages::clients::drivers;
 use crate::workspace::Workspace;
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Faults {
-    /// Arguments of the fault matrix, and --release for optimised builds
+    /// Arguments of the fault matrix, --release for optimised builds, and --clients for the SDKs
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -21,8 +26,9 @@ const MATRIX: [&str; 4] = ["--package", "evermind-faults", "--bin", "evermind-fa
 /// Runs the matrix. Returns false if a row failed.
 pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
     let target_dir = workspace.target_dir()?;
-    let is_release = |argument: &&String| *argument == "--release";
-    let (server, matrix) = if faults.arguments.iter().any(|a| is_release(&a)) {
+    let (own, others): (Vec<&str>, Vec<&str>) = (faults.arguments.iter().map(String::as_str))
+        .partition(|argument| matches!(*argument, "--release" | "--clients"));
+    let (server, matrix) = if own.contains(&"--release") {
         process::run(
             workspace.cargo(&[&["build", "--locked", "--release"], &EVERMIND[..]].concat()),
         )?;
@@ -39,8 +45,27 @@ pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
     let mut command = workspace.program(&matrix.to_string_lossy(), &[]);
     command
         .env("EVERMIND_BIN", target_dir.join(server))
-        .args(faults.arguments.iter().filter(|a| !is_release(a)))
+        .args(others)
         .arg("--dir")
         .arg(target_dir.join("faults"));
+    if own.contains(&"--clients") {
+        command.arg("--drivers").arg(write_drivers(workspace)?);
+    }
     Ok(process::status(&mut command)?.success())
+}
+
+/// Builds the driver of every client library, and returns the file with their commands.
+fn write_drivers(workspace: &Workspace) -> Result<PathBuf> {
+    let selection = ["--workspace", "--example", "conformance"];
+    process::run(workspace.cargo(&[&["build", "--locked"], &selection[..]].concat()))?;
+    let (drivers, missing) = drivers(workspace)?;
+    ensure!(missing.is_empty(), "{}", missing.join("\n"));
+    let mut commands = BTreeMap::new();
+    for (language, words) in &drivers {
+        let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
+        commands.insert(language, words);
+    }
+    let path = workspace.target_dir()?.join("drivers.json");
+    fs::write(&path, serde_json::to_vec(&commands)?)?;
+    Ok(path)
 }

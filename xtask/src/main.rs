@@ -84,6 +84,8 @@ enum Command {
     Previous,
     /// Build the server with profile-guided optimisation, and print the path of the binary.
     Pgo,
+    /// Build the documentation site in target/site, and print the path of its front page.
+    Site,
     /// Build every package in target/packages: archives, wheels, npm, .deb, .rpm, image and
     /// checksums. With the profile `dist`, fails if `claims` does.
     Dist(dist::Dist),
@@ -141,6 +143,11 @@ fn run(cli: &Cli) -> Result<bool> {
             let host = workspace.compiler("host")?;
             let binary = dist::pgo::build(&workspace, &["build"], &host, &[])?;
             println!("{}", binary.display());
+            Ok(true)
+        }
+        Command::Site => {
+            let site = dist::site::build(&workspace)?;
+            println!("{}", site.join("index.html").display());
             Ok(true)
         }
         Command::Dist(arguments) => {

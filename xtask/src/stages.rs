@@ -1,11 +1,12 @@
 //! The stages of `cargo xtask test`. To add one, add it to [`STAGES`].
 
-mod clients;
+pub(crate) mod clients;
 mod lint;
 mod need;
 pub(crate) mod ports;
 mod report;
 mod sdk;
+mod site;
 mod stage;
 mod supply;
 mod testing;
@@ -17,8 +18,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 
 use self::need::{
-    CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, NODE, NPM, POSTGRESQL, PROMETHEUS, PROMTOOL,
-    RCLONE, RUSTFMT, SHELLCHECK, SYSTEMD, TAR, TYPOS,
+    CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, LYCHEE, MDBOOK, NODE, NPM, POSTGRESQL,
+    PROMETHEUS, PROMTOOL, RCLONE, RUSTFMT, SHELLCHECK, SYSTEMD, TAR, TYPOS,
 };
 use self::ports::{GO, JAVA, PYTHON};
 use self::report::{Report, Verdict};
@@ -34,6 +35,7 @@ const STAGES: &[Stage] = &[
     Stage::new("tidy", Part::Lint, Extent::Quick, &[GIT], architecture),
     Stage::new("references", Part::Lint, Extent::Usual, &[GIT], text::references),
     Stage::new("spelling", Part::Lint, Extent::Usual, &[TYPOS], text::spelling),
+    Stage::new("site", Part::Lint, Extent::Usual, &[GIT, MDBOOK, LYCHEE], site::check),
     Stage::new("shell", Part::Lint, Extent::Usual, &[GIT, SHELLCHECK], lint::shell),
     Stage::new("compose", Part::Lint, Extent::Usual, &[DOCKER_COMPOSE], lint::compose),
     Stage::new("systemd", Part::Lint, Extent::Usual, &[SYSTEMD], lint::systemd),
@@ -52,6 +54,7 @@ const STAGES: &[Stage] = &[
     Stage::new("java", Part::Clients, Extent::Usual, JAVA.needs, |w, _| clients::port(w, &JAVA)),
     Stage::new("conformance", Part::Clients, Extent::Usual, &[], clients::conformance),
     Stage::new("counter", Part::Clients, Extent::Usual, &[need::PYTHON, POSTGRESQL], clients::counter),
+    Stage::new("guides", Part::Clients, Extent::Usual, clients::GUIDES, clients::guides),
     Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),

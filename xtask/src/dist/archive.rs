@@ -1,13 +1,13 @@
-//! The archive: the binary, the systemd unit, completions, man pages and documents.
+//! The archives: one for each binary, and one with the documentation site.
 
 use anyhow::Result;
 
 use super::binary::Binary;
-use super::files;
 use super::release::{LICENCES, Release};
+use super::{files, site};
 use crate::process;
 
-/// Packs reproducibly: sorted by name, without an owner, and with the date of the commit.
+/// Packs the binary, the systemd unit, completions, man pages and documents.
 pub(super) fn build(release: &Release, binary: &Binary) -> Result<()> {
     let name = format!("evermind-{}-{}", release.version, binary.arch.target());
     let tree = release.work.join(&name);
@@ -17,7 +17,20 @@ pub(super) fn build(release: &Release, binary: &Binary) -> Result<()> {
     files::copy(&unit, &tree.join("evermind.service"))?;
     release.copy_documents(&["README.md", "CHANGELOG.md"], &tree)?;
     release.copy_documents(&LICENCES, &tree)?;
+    pack(release, &name)
+}
 
+/// Packs the site, for readers without access to the repository.
+pub(super) fn documentation(release: &Release) -> Result<()> {
+    let name = format!("evermind-docs-{}", release.version);
+    let tree = release.work.join(&name);
+    files::copy(&site::build(release.workspace)?, &tree)?;
+    release.copy_documents(&LICENCES, &tree)?;
+    pack(release, &name)
+}
+
+/// Packs reproducibly: sorted by name, without an owner, and with the date of the commit.
+fn pack(release: &Release, name: &str) -> Result<()> {
     let mut tar = release.program("tar", &["--create", "--use-compress-program=gzip -n"]);
     tar.current_dir(&release.work).arg("--file");
     tar.arg(release.out.join(format!("{name}.tar.gz")));

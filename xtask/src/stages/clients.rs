@@ -1,11 +1,13 @@
 //! Checks the Python, Go and Java clients, and runs the tests that all clients share.
 
+use std::ffi::OsString;
 use std::thread;
 
 use anyhow::{Result, ensure};
 
 use crate::conformance::{Outcome, Runner, rust_driver, typescript_driver};
 use crate::process;
+use crate::stages::need::{CURL, GO, JDK, JQ, MAVEN, NODE, NPM, Need, POSTGRESQL, PYTHON};
 use crate::stages::ports::{PORTS, Port};
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
@@ -16,6 +18,9 @@ const CONCURRENT_SUITES: usize = 2;
 
 /// The number of lines at the end of a failed task's output that are repeated in the report.
 const FAILURE_LINES: usize = 40;
+
+/// The tools that the code blocks of the guides call.
+pub(super) const GUIDES: &[Need] = &[CURL, JQ, POSTGRESQL, NODE, NPM, PYTHON, GO, JDK, MAVEN];
 
 /// Runs the linters and the tests of one port.
 pub(super) fn port(workspace: &Workspace, port: &Port) -> Result<Found> {
@@ -38,6 +43,11 @@ pub(super) fn counter(workspace: &Workspace, extent: Extent) -> Result<Found> {
     script(workspace, &command).map(Found::Passed)
 }
 
+/// Runs the code blocks of the README, the tutorial and the guides.
+pub(super) fn guides(workspace: &Workspace, _: Extent) -> Result<Found> {
+    script(workspace, "tests/docs/main.py").map(Found::Passed)
+}
+
 /// Runs a shell command with the server that the other tests built. Returns its last line, which is
 /// its summary.
 fn script(workspace: &Workspace, line: &str) -> Result<String> {
@@ -54,10 +64,12 @@ fn script(workspace: &Workspace, line: &str) -> Result<String> {
     Ok(lines.last().copied().unwrap_or_default().to_owned())
 }
 
-/// Runs the conformance suite with the Rust client, and with each client whose toolchain is
-/// installed.
-pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found> {
-    let runner = Runner::build(workspace)?;
+/// A language, and the command of its conformance driver.
+type Driver = (&'static str, Vec<OsString>);
+
+/// Builds the drivers of the SDKs. Returns them after the Rust driver, which the caller builds, and
+/// the reason for each that is missing.
+pub(crate) fn drivers(workspace: &Workspace) -> Result<(Vec<Driver>, Vec<String>)> {
     let mut drivers = vec![("rust", rust_driver(&workspace.target_dir()?))];
     let mut skipped = Vec::new();
     if workspace.has("node") && workspace.has("npm") {
@@ -78,6 +90,14 @@ pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found
             skipped.push(format!("{}: its toolchain is not installed", port.name));
         }
     }
+    Ok((drivers, skipped))
+}
+
+/// Runs the conformance suite with the Rust client, and with each client whose toolchain is
+/// installed.
+pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found> {
+    let runner = Runner::build(workspace)?;
+    let (drivers, mut skipped) = drivers(workspace)?;
     let mut results: Vec<Result<Vec<Outcome>>> = Vec::new();
     for drivers in drivers.chunks(CONCURRENT_SUITES) {
         thread::scope(|scope| {

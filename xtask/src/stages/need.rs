@@ -1,5 +1,6 @@
 //! The tools that checks need, and how to install them.
 
+use crate::dist::site;
 use crate::process;
 use crate::workspace::Workspace;
 
@@ -38,6 +39,7 @@ pub(crate) const CARGO_DENY: Need =
     Need::new("cargo-deny", "cargo install --locked cargo-deny@0.19.0");
 pub(crate) const CHROMIUM: Need = Need::new("chromium", "apt-get install chromium");
 pub(crate) const CLIPPY: Need = Need::new("cargo-clippy", "rustup component add clippy");
+pub(crate) const CURL: Need = Need::new("curl", "apt-get install curl");
 pub(crate) const DOCKER_COMPOSE: Need =
     Need::new("docker-compose", "apt-get install docker-compose");
 pub(crate) const GIT: Need = Need::new("git", "apt-get install git");
@@ -49,7 +51,10 @@ pub(crate) const JDK: Need = Need::new(
     "apt-get install default-jdk-headless (17 or newer)",
 )
 .with_probe("javac --release 17 --version");
+pub(crate) const JQ: Need = Need::new("jq", "apt-get install jq");
+pub(crate) const LYCHEE: Need = Need::new("lychee", "cargo install --locked lychee@0.23.0");
 pub(crate) const MAVEN: Need = Need::new("mvn", "apt-get install maven");
+pub(crate) const MDBOOK: Need = Need::new("mdbook", site::INSTALL);
 pub(crate) const NODE: Need = Need::new("node", "apt-get install nodejs (20.19 or newer)");
 pub(crate) const NPM: Need = Need::new("npm", "apt-get install npm");
 pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "apt-get install prometheus");
