@@ -9,7 +9,9 @@ use crate::report::Report;
 use crate::report::table;
 use crate::results::Sample;
 use crate::server::{cpu_seconds, total_cpu_seconds};
-use crate::systems::{Etcd, Evermind, Kind, Limit, Redlock, Setup, System, Zookeeper};
+use crate::systems::{
+    Consul, Etcd, Evermind, Kind, Limit, Postgres, Redlock, Setup, System, Zookeeper,
+};
 use crate::warm_up::warm_up;
 
 /// Measures all rows of a group with the same servers.
@@ -26,6 +28,8 @@ pub(crate) async fn measure(
         | Kind::EvermindRaw
         | Kind::EvermindShared
         | Kind::EvermindUnbatched => on::<Evermind>(plan, round, group, setup, report).await,
+        Kind::Consul => on::<Consul>(plan, round, group, setup, report).await,
+        Kind::Postgres => on::<Postgres>(plan, round, group, setup, report).await,
         Kind::Limit => on::<Limit>(plan, round, group, setup, report).await,
         Kind::Etcd | Kind::EtcdHttp | Kind::Etcd35 => {
             on::<Etcd>(plan, round, group, setup, report).await

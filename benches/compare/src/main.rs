@@ -1,6 +1,6 @@
-//! Compares Evermind with a baseline (the "limit") and with other lock services. Each system runs
-//! as three processes on this machine, one system at a time, under the same load: acquire a key
-//! without contention, release it.
+//! Compares Evermind with a baseline (the "limit") and with other lock services. The systems run
+//! on this machine, one at a time, under the same load: acquire a key without contention, release
+//! it.
 //!
 //! `cargo xtask bench --compare` builds and starts this binary; `cargo xtask bench --own` measures
 //! Evermind alone.
@@ -69,6 +69,9 @@ struct Plan {
     /// The etcd 3.5 binary, for the row etcd-3.5
     #[arg(long = "etcd-3-5", value_name = "FILE")]
     etcd_3_5: Option<PathBuf>,
+    /// The Consul binary, for the row consul
+    #[arg(long, value_name = "FILE")]
+    consul: Option<PathBuf>,
 }
 
 /// The subcommands. This binary also runs the servers of the baseline.

@@ -86,7 +86,7 @@ impl Row {
 
 /// Runs all measurements, prints them and writes them to `own.json`.
 pub(crate) async fn all(plan: &Plan) -> Result<()> {
-    let program = Kind::Evermind.program(&plan.bench.evermind, None)?;
+    let program = Kind::Evermind.program(&plan.bench.evermind, None, None)?;
     let dir = plan.bench.directory()?;
     let setup = Setup {
         kind: Kind::Evermind,

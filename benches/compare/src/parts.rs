@@ -11,7 +11,8 @@ use crate::Plan;
 use crate::report::Report;
 use crate::results::{Measured, Part};
 use crate::systems::{
-    Etcd, Evermind, Kind, LockService, Redlock, Replicated, Setup, System, Zookeeper,
+    Consul, Etcd, Evermind, Kind, LockService, Postgres, Redlock, Replicated, Setup, System,
+    Zookeeper,
 };
 use crate::warm_up::warm_up;
 
@@ -68,6 +69,11 @@ async fn values(
         }
         Kind::Redlock | Kind::RedlockEverysec | Kind::RedlockMemory => {
             of_service::<Redlock>(part, plan, setup, report).await
+        }
+        Kind::Consul => of_replicated::<Consul>(part, plan, setup, report).await,
+        // The other parts are about three servers and the memory of one process.
+        Kind::Postgres if part == Part::HandOff => {
+            of_service::<Postgres>(part, plan, setup, report).await
         }
         _ => Ok(None),
     }

@@ -23,7 +23,7 @@ pub(crate) struct Sample {
     pub(crate) acquire_p99: u64,
     pub(crate) release_p50: u64,
     pub(crate) release_p99: u64,
-    /// CPU time of all three servers.
+    /// CPU time of all servers.
     pub(crate) server_cpu_seconds_per_1000: f64,
     /// CPU time of the client process.
     pub(crate) client_cpu_seconds_per_1000: f64,

@@ -14,7 +14,8 @@ use crate::{Plan, cycles, parts};
 
 /// Runs all measurements, prints them and writes them to `compare.json`.
 pub(crate) async fn all(plan: &Plan) -> Result<()> {
-    let program = |kind: Kind| kind.program(&plan.bench.evermind, plan.etcd_3_5.as_deref());
+    let (etcd_3_5, consul) = (plan.etcd_3_5.as_deref(), plan.consul.as_deref());
+    let program = |kind: Kind| kind.program(&plan.bench.evermind, etcd_3_5, consul);
     let (groups, not_measured) = groups(&plan.only, program)?;
     for row in &not_measured {
         eprintln!("not measured: {row}");

@@ -54,7 +54,7 @@ impl Server {
         // Remove inherited settings: only the command configures the server.
         for (variable, _) in std::env::vars_os() {
             let variable = variable.to_string_lossy();
-            if ["EVERMIND_", "ETCD_", "ZOO", "JAVA_"]
+            if ["EVERMIND_", "CONSUL_", "ETCD_", "ZOO", "JAVA_"]
                 .iter()
                 .any(|prefix| variable.starts_with(prefix))
             {
@@ -77,9 +77,16 @@ impl Server {
         &self.command
     }
 
-    /// Returns the CPU time of all threads so far.
+    /// Returns the CPU time of all threads and running child processes so far. `PostgreSQL` has a
+    /// process for each connection.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        cpu_seconds(self.child.id())
+        let pid = self.child.id();
+        let path = format!("/proc/{pid}/task/{pid}/children");
+        let children = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
+        let children = children.split_whitespace();
+        // A child may have exited since.
+        let times = children.filter_map(|child| cpu_seconds(child.parse().ok()?).ok());
+        Ok(cpu_seconds(pid)? + times.sum::<f64>())
     }
 
     /// Returns the peak memory so far, in MB (10^6 bytes).

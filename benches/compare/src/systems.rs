@@ -1,10 +1,13 @@
 //! The systems under comparison.
 
 mod binary;
+mod consul;
 mod etcd;
 mod evermind;
+mod hyper_client;
 mod kind;
 mod limit;
+mod postgres;
 mod redlock;
 mod shared;
 mod zookeeper;
@@ -16,21 +19,23 @@ use anyhow::{Context as _, Result};
 use crate::load::{Client, Waiter};
 use crate::server::Server;
 
+pub(crate) use consul::Consul;
 pub(crate) use etcd::Etcd;
 pub(crate) use evermind::{ADMIN_TOKEN, API_KEY, Evermind};
 pub(crate) use kind::Kind;
 pub(crate) use limit::Limit;
+pub(crate) use postgres::Postgres;
 pub(crate) use redlock::Redlock;
 pub(crate) use zookeeper::Zookeeper;
 
 /// Above this number, clients share connections if the protocol allows it.
 const CONNECTIONS_MAX: usize = 32;
 
-/// Three servers of one system. Dropping this stops them.
+/// The servers of one system. Dropping this stops them.
 pub(crate) trait System: Sized + 'static {
     type Client: Client + 'static;
 
-    /// Starts the servers and returns when all three can serve.
+    /// Starts the servers and returns when all can serve.
     async fn start(setup: &Setup) -> Result<Self>;
 
     /// Opens `count` clients of a row that uses these servers. They connect to the leader if there

@@ -1,4 +1,4 @@
-//! The tables of docs/concepts/performance.md.
+//! The tables of a comparison.
 
 use std::fmt::Write as _;
 
@@ -163,7 +163,7 @@ fn ms(micros: u64) -> f64 {
 }
 
 /// Formats `12345` as `12,345`.
-fn whole(value: f64) -> String {
+pub(crate) fn whole(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {

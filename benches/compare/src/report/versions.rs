@@ -23,6 +23,12 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
                 versions.insert("Evermind", first_line(&group.program, &["--version"])?);
             }
             Kind::Limit => {}
+            Kind::Consul => {
+                versions.insert("Consul", first_line(&group.program, &["version"])?);
+            }
+            Kind::Postgres => {
+                versions.insert("PostgreSQL", first_line(&group.program, &["--version"])?);
+            }
             Kind::Etcd | Kind::EtcdHttp => {
                 versions.insert("etcd", package("etcd-server")?);
             }

@@ -4,11 +4,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Kind, etcd, redlock, zookeeper};
+use super::{Kind, etcd, postgres, redlock, zookeeper};
 
 impl Kind {
     /// Returns the path of the server binary. Fails with a hint if it does not exist.
-    pub(crate) fn program(self, evermind: &Path, etcd_3_5: Option<&Path>) -> Result<PathBuf> {
+    pub(crate) fn program(
+        self,
+        evermind: &Path,
+        etcd_3_5: Option<&Path>,
+        consul: Option<&Path>,
+    ) -> Result<PathBuf> {
         let debian =
             |package: &str| format!("install Debian's package {package}, and disable its service");
         let (program, hint) = match self.servers() {
@@ -20,6 +25,11 @@ impl Kind {
                 )?,
                 "--etcd-3-5 names an etcd 3.5 server".to_owned(),
             ),
+            Self::Consul => (
+                consul.context("Consul is not in Debian\nhint: --consul names its binary")?,
+                "--consul names the binary of Consul".to_owned(),
+            ),
+            Self::Postgres => (postgres::PROGRAM.as_ref(), debian("postgresql-15")),
             Self::Etcd | Self::EtcdHttp => (etcd::PROGRAM.as_ref(), debian("etcd-server")),
             Self::Zookeeper | Self::ZookeeperNosync => {
                 (zookeeper::JAR.as_ref(), debian("zookeeper"))
@@ -46,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_program_that_is_not_there_has_a_hint() {
-        let program = |kind: Kind, etcd| kind.program("/no/evermind".as_ref(), etcd);
+        let program = |kind: Kind, etcd| kind.program("/no/evermind".as_ref(), etcd, None);
         for (kind, etcd) in [
             (Kind::EvermindRaw, None),
             (Kind::Etcd35, None),

@@ -30,6 +30,8 @@ pub(crate) enum Kind {
     Zookeeper,
     /// `ZooKeeper` with `forceSync=no`: not durable
     ZookeeperNosync,
+    /// Consul: a key is acquired and released with a session; --consul names its binary
+    Consul,
     /// Redlock on three Redis, `appendfsync always`
     Redlock,
     /// Redlock, `appendfsync always`, all callers on one connection to each Redis
@@ -38,11 +40,13 @@ pub(crate) enum Kind {
     RedlockEverysec,
     /// Redlock without persistence: not durable
     RedlockMemory,
+    /// Advisory locks of one `PostgreSQL` server: not durable, not replicated
+    Postgres,
 }
 
 impl Kind {
     /// All rows in the order of the table.
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Evermind,
         Self::EvermindLeader,
         Self::EvermindRaw,
@@ -54,10 +58,12 @@ impl Kind {
         Self::Etcd35,
         Self::Zookeeper,
         Self::ZookeeperNosync,
+        Self::Consul,
         Self::Redlock,
         Self::RedlockShared,
         Self::RedlockEverysec,
         Self::RedlockMemory,
+        Self::Postgres,
     ];
 
     /// Returns the name for `--only`.
@@ -74,10 +80,12 @@ impl Kind {
             Self::Etcd35 => "etcd-3.5",
             Self::Zookeeper => "zookeeper",
             Self::ZookeeperNosync => "zookeeper-nosync",
+            Self::Consul => "consul",
             Self::Redlock => "redlock",
             Self::RedlockShared => "redlock-shared",
             Self::RedlockEverysec => "redlock-everysec",
             Self::RedlockMemory => "redlock-memory",
+            Self::Postgres => "postgres",
         }
     }
 
@@ -95,10 +103,12 @@ impl Kind {
             Self::Etcd35 => "etcd 3.5, gRPC",
             Self::Zookeeper => "ZooKeeper",
             Self::ZookeeperNosync => "ZooKeeper, forceSync=no (not durable)",
+            Self::Consul => "Consul",
             Self::Redlock => "Redlock, appendfsync always",
             Self::RedlockShared => "Redlock, appendfsync always, one shared client",
             Self::RedlockEverysec => "Redlock, everysec (not durable)",
             Self::RedlockMemory => "Redlock, no persistence (not durable)",
+            Self::Postgres => "PostgreSQL, one server (not durable)",
         }
     }
 
@@ -120,7 +130,7 @@ impl Kind {
     pub(crate) fn is_durable(self) -> bool {
         !matches!(
             self,
-            Self::ZookeeperNosync | Self::RedlockEverysec | Self::RedlockMemory
+            Self::ZookeeperNosync | Self::RedlockEverysec | Self::RedlockMemory | Self::Postgres
         )
     }
 

@@ -1,37 +1,22 @@
 //! The acquire and release requests through etcd's JSON gateway, with one connection per client.
-//! The gateway sends chunked responses, which the minimal client does not support, so this one uses
-//! hyper.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use data_encoding::BASE64;
-use http::header::{CONTENT_TYPE, HOST};
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1::SendRequest;
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use http::Method;
 
 use crate::load::Turn;
+use crate::systems::hyper_client::HyperClient;
 
 pub(crate) struct GatewayClient {
-    address: String,
-    connection: SendRequest<Full<Bytes>>,
+    http: HyperClient,
     lease: i64,
 }
 
 impl GatewayClient {
     pub(super) async fn connect(address: &str, lease: i64) -> Result<Self> {
-        let stream = TcpStream::connect(address).await.context("connecting")?;
-        stream.set_nodelay(true).context("setting TCP_NODELAY")?;
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (connection, driver) = shaken.context("connecting")?;
-        // This task finishes when the connection closes. The next request then gets the error.
-        tokio::spawn(driver);
-        Ok(Self {
-            address: address.to_owned(),
-            connection,
-            lease,
-        })
+        let http = HyperClient::connect(address).await?;
+        Ok(Self { http, lease })
     }
 
     pub(super) async fn acquire(&mut self, turn: &Turn) -> Result<()> {
@@ -61,20 +46,7 @@ impl GatewayClient {
     }
 
     async fn post(&mut self, path: &str, body: String) -> Result<Bytes> {
-        let request = http::Request::post(path)
-            .header(HOST, &self.address)
-            .header(CONTENT_TYPE, "application/json")
-            .body(Full::new(Bytes::from(body)))?;
-        self.connection.ready().await?;
-        let answer = self.connection.send_request(request).await?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
-        ensure!(
-            status.is_success(),
-            "HTTP status {status}: {}",
-            String::from_utf8_lossy(&body)
-        );
-        Ok(body)
+        Ok(self.http.send(Method::POST, path, body).await?.into_body())
     }
 }
 
