@@ -12,10 +12,12 @@ use crate::process;
 use crate::workspace::Workspace;
 
 /// Pages that publish results of measurements, and must name their commits.
-const PAGES_WITH_RESULTS: [&str; 5] = [
+const PAGES_WITH_RESULTS: [&str; 7] = [
     "docs/operate/capacity.md",
     "docs/guides/optimization.md",
+    "docs/concepts/comparison.md",
     "docs/concepts/performance.md",
+    "docs/concepts/scaling.md",
     "docs/concepts/security.md",
     "docs/internals/verification.md",
 ];
