@@ -9,6 +9,7 @@ pub mod mode;
 pub mod numbering;
 pub mod options;
 pub mod reply_format;
+pub mod requests;
 #[cfg(test)]
 pub(crate) mod script;
 pub mod sessions;

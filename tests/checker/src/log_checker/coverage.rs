@@ -87,11 +87,11 @@ impl Coverage {
             }
         }
         for grant in &grants {
-            let of_other_identity = grant.key.split_once(':');
+            let Some((_identity, key)) = grant.key.split_once(':') else {
+                continue;
+            };
             let is_same_key = |other: &Grant<'_>| {
-                of_other_identity.is_some_and(|(_, key)| key == other.key)
-                    && other.acked < grant.until
-                    && grant.acked < other.until
+                key == other.key && other.acked < grant.until && grant.acked < other.until
             };
             if grants.iter().any(is_same_key) {
                 self.count("client one key of two identities".to_owned());

@@ -5,21 +5,13 @@ use evermind_checker::history::numbering::{Numbering, numbered};
 use evermind_checker::history::options::Options;
 use evermind_checker::history::reply_format::{self, Sent};
 use evermind_checker::history::sessions::SessionOp;
-use evermind_checker::history::{Op, Reply};
+use evermind_checker::history::{Op, Reply, requests};
 use http::{Method, Request, header};
 use http_body_util::Full;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::operator::{TENANT, identity};
 use crate::node::ADMIN_TOKEN;
-
-/// The operations that a batch can hold: the value of `op`, and the path of the single request.
-pub(super) const BATCHED: [(&str, &str); 4] = [
-    ("acquire", "/lock/acquire"),
-    ("extend", "/lock/extend"),
-    ("release", "/lock/release"),
-    ("keepAlive", "/v1/sessions/keepalive"),
-];
 
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -63,69 +55,32 @@ impl Question {
         }
     }
 
+    fn sent(&self) -> Sent<'_> {
+        Sent {
+            op: &self.op,
+            key: &self.key,
+            uuid: (!self.server_uuid).then_some(&self.uuid),
+            soft_fail: self.soft_fail && !self.op.is_read(),
+            owner: self.owner(),
+            options: &self.options,
+        }
+    }
+
     fn parts(&self) -> (Method, String, Option<Value>) {
-        let (key, id) = (&self.key, &self.uuid);
-        let (path, mut body) = match &self.op {
-            Op::Acquire {
-                lease_ms,
-                retry_attempts,
-                retry_delay_ms,
-                retry_jitter_ms,
-                fifo,
-            } => {
-                let mut body = json!({
-                    "lease": lease_ms, "fifo": fifo, "retryAttempts": retry_attempts,
-                    "retryDelay": retry_delay_ms, "retryJitter": retry_jitter_ms,
-                });
-                self.options.add_to(&mut body);
-                if let Some(session) = &self.options.session {
-                    body["session"] = json!(session);
-                }
-                if let Some(owner) = self.owner() {
-                    (body["owner"], body["metadata"]) = (json!(owner), json!({ "key": key }));
-                }
-                ("/lock/acquire", body)
-            }
-            Op::Extend { extend_by_ms } => ("/lock/extend", json!({"extendBy": extend_by_ms})),
-            Op::Release => match self.options.after_ms {
-                0 => ("/lock/release", json!({})),
-                after_ms => ("/lock/release", json!({"after": after_ms})),
-            },
-            Op::Session(SessionOp::Open { ttl_ms }) => {
-                ("/v1/sessions", json!({"ttl": ttl_ms, "owner": "simulated"}))
-            }
-            Op::Session(SessionOp::KeepAlive) => ("/v1/sessions/keepalive", json!({"session": id})),
-            Op::Session(SessionOp::Close) => ("/v1/sessions/close", json!({"session": id})),
+        if let Some((path, body)) = requests::post(&self.sent()) {
+            return (Method::POST, path.to_owned(), Some(body));
+        }
+        let key = &self.key;
+        let path = match &self.op {
             Op::Session(SessionOp::ForceClose { name }) => {
                 let path = format!("/admin/sessions/{}/{name}", identity(self.tenant));
                 return (Method::DELETE, path, None);
             }
-            Op::Session(SessionOp::List) => {
-                return (Method::GET, "/v1/sessions?limit=1000".to_owned(), None);
-            }
-            Op::Read => return (Method::GET, format!("/v1/locks/{key}"), None),
-            Op::List => {
-                return (
-                    Method::GET,
-                    format!("/v1/locks?limit=1000&prefix={key}"),
-                    None,
-                );
-            }
+            Op::Session(_) => "/v1/sessions?limit=1000".to_owned(),
+            Op::List => format!("/v1/locks?limit=1000&prefix={key}"),
+            _ => format!("/v1/locks/{key}"),
         };
-        if !matches!(self.op, Op::Session(_)) {
-            if self.options.keys.first() == Some(key) {
-                body["keys"] = json!(self.options.keys);
-            } else {
-                body["key"] = json!(key);
-            }
-            if !self.server_uuid {
-                body["uuid"] = json!(id);
-            }
-        }
-        if self.soft_fail {
-            body["softFail"] = json!(true);
-        }
-        (Method::POST, path.to_owned(), Some(body))
+        (Method::GET, path, None)
     }
 
     /// Half of the uuids send an owner label.
@@ -158,19 +113,7 @@ impl Question {
 
     /// The request as an element of a batch; `None` if a batch cannot hold it.
     pub(super) fn batch_operation(&self, numbering: &Numbering) -> Option<Value> {
-        let (_, path, body) = self.parts();
-        let (op, _) = BATCHED.iter().find(|(_, single)| *single == path)?;
-        let mut operation = json!({"op": op, "body": body});
-        if let Some(name) = &self.idempotency {
-            match numbered(name) {
-                Some((client, sequence)) => {
-                    operation["client"] = json!(client);
-                    operation["operation"] = json!(numbering.header(client, sequence));
-                }
-                None => operation["idempotencyKey"] = json!(name),
-            }
-        }
-        Some(operation)
+        requests::in_batch(&self.sent(), self.idempotency.as_deref(), numbering)
     }
 
     /// The name of one of the client's locks in the history.
@@ -202,12 +145,8 @@ impl Question {
         // Cluster version 1 does not store an owner label.
         let has_owner = !self.is_early || body["config"]["owner"].is_string();
         let sent = Sent {
-            op: &self.op,
-            key: &self.key,
-            uuid: (!self.server_uuid).then_some(&self.uuid),
-            soft_fail: self.soft_fail && !self.op.is_read(),
             owner: self.owner().filter(|_| has_owner),
-            options: &self.options,
+            ..self.sent()
         };
         let (status, malformed) = match reply_format::check(&sent, status, body) {
             Ok(status) => (status, None),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use evermind_checker::history::requests::BATCHED;
 use http::{HeaderValue, Method};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -9,7 +10,6 @@ use tokio::time::sleep;
 use super::Batches;
 use crate::clients::Clients;
 use crate::clients::exchange::{Exchange, json_request};
-use crate::clients::question::BATCHED;
 use crate::node::API_KEY;
 
 /// The fields of an operation that stand for a header of the single request.

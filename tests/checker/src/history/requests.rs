@@ -1,0 +1,94 @@
+//! The JSON form of an operation, as a single request and in a batch.
+
+use serde_json::{Value, json};
+
+use crate::history::Op;
+use crate::history::numbering::{Numbering, numbered};
+use crate::history::reply_format::Sent;
+use crate::history::sessions::SessionOp;
+
+/// The operations that a batch can hold: the value of `op`, and the path of the single request.
+pub const BATCHED: [(&str, &str); 4] = [
+    ("acquire", "/lock/acquire"),
+    ("extend", "/lock/extend"),
+    ("release", "/lock/release"),
+    ("keepAlive", "/v1/sessions/keepalive"),
+];
+
+/// Returns the path and the body of a request; `None` if it is not a `POST`. A multi-key request
+/// names all its keys if its `key` is the first of them, and otherwise only that one.
+pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
+    let Sent {
+        key, uuid, options, ..
+    } = *sent;
+    let (path, mut body) = match sent.op {
+        Op::Acquire {
+            lease_ms,
+            retry_attempts,
+            retry_delay_ms,
+            retry_jitter_ms,
+            fifo,
+        } => {
+            let mut body = json!({
+                "lease": lease_ms, "fifo": fifo, "retryAttempts": retry_attempts,
+                "retryDelay": retry_delay_ms, "retryJitter": retry_jitter_ms,
+            });
+            options.add_to(&mut body);
+            if let Some(session) = &options.session {
+                body["session"] = json!(session);
+            }
+            if let Some(owner) = sent.owner {
+                (body["owner"], body["metadata"]) = (json!(owner), json!({ "key": key }));
+            }
+            ("/lock/acquire", body)
+        }
+        Op::Extend { extend_by_ms } => ("/lock/extend", json!({"extendBy": extend_by_ms})),
+        Op::Release => match options.after_ms {
+            0 => ("/lock/release", json!({})),
+            after_ms => ("/lock/release", json!({"after": after_ms})),
+        },
+        Op::Session(SessionOp::Open { ttl_ms }) => {
+            ("/v1/sessions", json!({"ttl": ttl_ms, "owner": "simulated"}))
+        }
+        Op::Session(SessionOp::KeepAlive) => ("/v1/sessions/keepalive", json!({"session": uuid})),
+        Op::Session(SessionOp::Close) => ("/v1/sessions/close", json!({"session": uuid})),
+        Op::Session(SessionOp::ForceClose { .. } | SessionOp::List) | Op::Read | Op::List => {
+            return None;
+        }
+    };
+    if !matches!(sent.op, Op::Session(_)) {
+        if options.keys.first().is_some_and(|first| first == key) {
+            body["keys"] = json!(options.keys);
+        } else {
+            body["key"] = json!(key);
+        }
+        if let Some(uuid) = uuid {
+            body["uuid"] = json!(uuid);
+        }
+    }
+    if sent.soft_fail {
+        body["softFail"] = json!(true);
+    }
+    Some((path, body))
+}
+
+/// Returns a request as an element of a batch; `None` if a batch cannot hold it.
+pub fn in_batch(
+    sent: &Sent<'_>,
+    idempotency: Option<&str>,
+    numbering: &Numbering,
+) -> Option<Value> {
+    let (path, body) = post(sent)?;
+    let (op, _) = BATCHED.iter().find(|(_, single)| *single == path)?;
+    let mut operation = json!({"op": op, "body": body});
+    if let Some(name) = idempotency {
+        match numbered(name) {
+            Some((client, sequence)) => {
+                operation["client"] = json!(client);
+                operation["operation"] = json!(numbering.header(client, sequence));
+            }
+            None => operation["idempotencyKey"] = json!(name),
+        }
+    }
+    Some(operation)
+}
