@@ -18,7 +18,7 @@ jobs:
   ci:
     name: ${{ matrix.part }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ (matrix.part == 'nightly' || matrix.part == 'packages') && 240 || 45 }}
+    timeout-minutes: ${{ (matrix.part == 'nightly' || matrix.part == 'sdks' || matrix.part == 'packages') && 240 || 45 }}
     strategy:
       fail-fast: false
       matrix:

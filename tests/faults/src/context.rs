@@ -12,7 +12,8 @@ use fastrand::Rng;
 
 use crate::cluster::Cluster;
 use crate::load::Load;
-use crate::load::caller::{Caller, Operation};
+use crate::load::caller::Caller;
+use crate::load::operation::Operation;
 use crate::tally::Tally;
 
 /// After the last fault, every node must serve again within this time.

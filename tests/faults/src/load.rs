@@ -2,6 +2,9 @@
 
 pub(crate) mod caller;
 pub(crate) mod healthy;
+pub(crate) mod kinds;
+pub(crate) mod libraries;
+pub(crate) mod operation;
 pub(crate) mod store;
 pub(crate) mod table_views;
 pub(crate) mod time;
@@ -10,16 +13,26 @@ pub(crate) mod worker;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use evermind_checker::history::Recorder;
 use evermind_checker::history::numbering::Numbering;
 
 use self::healthy::HealthyPeriods;
+use self::libraries::{Commands, Driver, Libraries};
 use self::store::FencedStores;
 use self::table_views::TableViews;
 use self::time::Timeline;
 use self::worker::Worker;
 use crate::cluster::Cluster;
+
+/// The choices of the command line that apply to the clients of every row.
+#[derive(Debug)]
+pub(crate) struct Workload {
+    /// The pause of each recorded client between two rounds.
+    pub(crate) pause: Duration,
+    pub(crate) drivers: Commands,
+}
 
 #[derive(Debug)]
 pub(crate) struct Load {
@@ -28,6 +41,7 @@ pub(crate) struct Load {
     pub(crate) timeline: Timeline,
     pub(crate) stores: FencedStores,
     pub(crate) table_views: TableViews,
+    pub(crate) libraries: Libraries,
     stop: AtomicBool,
     answered: AtomicU64,
     /// Requests that were retried because they had no definite answer.
@@ -44,6 +58,7 @@ impl Load {
             timeline: Timeline::start(),
             stores: FencedStores::default(),
             table_views: TableViews::default(),
+            libraries: Libraries::default(),
             stop: AtomicBool::new(false),
             answered: AtomicU64::new(0),
             retries: AtomicU64::new(0),
@@ -85,12 +100,24 @@ impl Load {
 
     /// Writes to the store that `key` protects. Returns `true` if the write was accepted.
     pub(crate) fn write(&self, key: &str, uuid: &str, token: u64) -> bool {
+        self.write_as(key, uuid, token, None)
+    }
+
+    /// Does the same for any holder. Only a reader has `fence_from`.
+    fn write_as(&self, key: &str, uuid: &str, token: u64, fence_from: Option<u64>) -> bool {
         self.stores
-            .write(&self.recorder, self.timeline, key, uuid, token)
+            .write(&self.recorder, self.timeline, key, uuid, token, fence_from)
     }
 
     /// Runs `task` while the clients work, spread over the nodes. Returns after they have stopped.
-    pub(crate) fn run<R>(&self, cluster: &Cluster, clients: u64, task: impl FnOnce() -> R) -> R {
+    pub(crate) fn run<R>(
+        &self,
+        cluster: &Cluster,
+        clients: u64,
+        pause: Duration,
+        drivers: Vec<Driver<'_>>,
+        task: impl FnOnce() -> R,
+    ) -> R {
         thread::scope(|scope| {
             // Also if the task panics: the scope waits for the clients.
             let _stop = StopAtEnd(&self.stop);
@@ -99,8 +126,12 @@ impl Load {
                     let mut worker = Worker::new(cluster, self, client);
                     while !self.is_over() {
                         worker.cycle();
+                        thread::sleep(pause);
                     }
                 });
+            }
+            for driver in drivers {
+                scope.spawn(|| self.libraries.work(driver));
             }
             scope.spawn(|| self.table_views.poll(cluster, || self.is_over()));
             task()

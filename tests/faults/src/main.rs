@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
+use crate::load::Workload;
+use crate::load::libraries::Commands;
 use crate::matrix::Row;
 use crate::outcome::{Outcome, Status};
 use crate::report::Report;
@@ -33,7 +35,8 @@ use crate::selection::Shard;
 #[command(
     bin_name = "cargo xtask faults",
     after_help = "Add --release for optimised builds: several times as many operations, but without \
-                  the server's assertions."
+                  the server's assertions. Add --clients to build the client libraries of all \
+                  languages, and to run them in every row."
 )]
 #[allow(clippy::struct_excessive_bools, reason = "flags are")]
 struct Cli {
@@ -52,6 +55,12 @@ struct Cli {
     /// Run the shorter set for continuous integration
     #[arg(long)]
     ci: bool,
+    /// Pause each recorded client for this long between two rounds, to use less CPU time
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    pause: u64,
+    /// Run client libraries too: a JSON object with the command of each language's driver
+    #[arg(long, value_name = "FILE", value_parser = read_drivers, conflicts_with = "ci")]
+    drivers: Option<Commands>,
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
@@ -69,6 +78,11 @@ struct Cli {
     at: Option<String>,
 }
 
+fn read_drivers(path: &str) -> Result<Commands, String> {
+    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&bytes).map_err(|error| error.to_string())
+}
+
 fn main() -> ExitCode {
     let cli = Cli::parse();
     if let (Some(key), Some(at)) = (&cli.hold, &cli.at) {
@@ -76,6 +90,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let mut report = Report::default();
+    report.needs_every_kind = cli.all || cli.minutes.is_some();
     let rows = match selection::rows(&cli, &mut report) {
         Ok(rows) => rows,
         Err(error) => {
@@ -94,7 +109,7 @@ fn main() -> ExitCode {
     let dir = fs::canonicalize(&cli.dir).expect("it exists");
     let rows = requirements::supported(rows, &dir, &mut report);
     if cli.all {
-        run_once(&rows, Budget::new(cli.minutes), &dir, &mut report);
+        run_once(&cli, &rows, &dir, &mut report);
     } else {
         run_repeatedly(&cli, &rows, &dir, &mut report);
     }
@@ -107,10 +122,11 @@ fn main() -> ExitCode {
 }
 
 /// Runs every row once, as long as there is time.
-fn run_once(rows: &[Row], budget: Budget, dir: &Path, report: &mut Report) {
+fn run_once(cli: &Cli, rows: &[Row], dir: &Path, report: &mut Report) {
+    let budget = Budget::new(cli.minutes);
     for (at, row) in rows.iter().enumerate() {
         match budget.seconds(row.setup.seconds, rows.len() - at) {
-            Some(seconds) => run_row(row, seconds, dir, 1, report),
+            Some(seconds) => run_row(cli, row, seconds, dir, 1, report),
             None => report.fail_to_run(row, "no time was left"),
         }
     }
@@ -128,7 +144,7 @@ fn run_repeatedly(cli: &Cli, rows: &[Row], dir: &Path, report: &mut Report) {
             }
             let seconds = row.setup.ci_seconds.filter(|_| cli.ci);
             let seconds = seconds.unwrap_or(row.setup.seconds);
-            run_row(row, seconds, dir, round, report);
+            run_row(cli, row, seconds, dir, round, report);
         }
         if is_over() {
             return;
@@ -137,10 +153,14 @@ fn run_repeatedly(cli: &Cli, rows: &[Row], dir: &Path, report: &mut Report) {
 }
 
 /// Runs a row, with its progress on standard error, and adds its outcome to the report.
-fn run_row(row: &Row, seconds: u64, dir: &Path, round: u64, report: &mut Report) {
+fn run_row(cli: &Cli, row: &Row, seconds: u64, dir: &Path, round: u64, report: &mut Report) {
     let run_dir = dir.join(format!("{}-row-{}-{round}", std::process::id(), row.number));
     eprintln!("== row {}: {} ({seconds} s)", row.number, row.fault);
-    let mut outcome = run::run(row, seconds, &run_dir, round);
+    let workload = Workload {
+        pause: Duration::from_millis(cli.pause),
+        drivers: cli.drivers.clone().unwrap_or_default(),
+    };
+    let mut outcome = run::run(row, &workload, seconds, &run_dir, round);
     if outcome.status == Status::Failed {
         outcome.kept.push(run_dir.display().to_string());
     }

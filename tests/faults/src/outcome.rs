@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use crate::load::kinds::{self, Counts};
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Status {
@@ -23,6 +25,14 @@ pub(crate) struct Outcome {
     pub(crate) effects: Vec<(&'static str, u64)>,
     pub(crate) notes: Vec<String>,
     pub(crate) operations: u64,
+    /// The recorded grants, by kind.
+    pub(crate) grants: Counts,
+    /// Other recorded operations that succeeded, by kind.
+    pub(crate) others: Counts,
+    /// The increments of each client library.
+    pub(crate) increments: Counts,
+    /// The failed calls of the client libraries, by language and class of error.
+    pub(crate) library_errors: Counts,
     /// Operations without an answer.
     pub(crate) ambiguous: u64,
     /// Ambiguous operations that the log resolves.
@@ -65,6 +75,10 @@ impl Outcome {
         }
         self.notes.clone_from(&other.notes);
         self.operations += other.operations;
+        kinds::add(&mut self.grants, &other.grants);
+        kinds::add(&mut self.others, &other.others);
+        kinds::add(&mut self.increments, &other.increments);
+        kinds::add(&mut self.library_errors, &other.library_errors);
         self.ambiguous += other.ambiguous;
         self.resolved += other.resolved;
         self.took_effect += other.took_effect;

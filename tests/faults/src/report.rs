@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
+use crate::load::kinds::{self, Counts};
 use crate::matrix::{ELSEWHERE, Row};
 use crate::outcome::{Outcome, Status};
 
@@ -32,6 +33,9 @@ pub(crate) struct Report {
     #[serde(rename = "runs")]
     pub(crate) outcomes: Vec<Outcome>,
     not_run: Vec<NotRun>,
+    /// True if the call fails unless every kind of grant and operation occurred.
+    #[serde(skip)]
+    pub(crate) needs_every_kind: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -76,6 +80,44 @@ impl Report {
     pub(crate) fn has_failed(&self) -> bool {
         self.outcomes.iter().any(|o| o.status == Status::Failed)
             || self.not_run.iter().any(|row| row.is_failure)
+            || !self.missing_kinds().is_empty()
+    }
+
+    /// Sums some counts of all runs except the negative controls.
+    fn total(&self, of: fn(&Outcome) -> &Counts) -> Counts {
+        let mut sum = Counts::new();
+        for outcome in &self.outcomes {
+            if outcome.status != Status::FailedAsExpected {
+                kinds::add(&mut sum, of(outcome));
+            }
+        }
+        sum
+    }
+
+    fn missing_kinds(&self) -> Vec<String> {
+        let all = (self.total(|o| &o.grants).into_iter()).chain(self.total(|o| &o.others));
+        let missing = all.filter(|(_, count)| self.needs_every_kind && *count == 0);
+        missing.map(|(name, _)| name).collect()
+    }
+
+    fn kinds(&self) -> String {
+        let mut text = String::new();
+        for (title, counts) in [
+            ("grants", self.total(|o| &o.grants)),
+            ("other operations", self.total(|o| &o.others)),
+            ("increments by libraries", self.total(|o| &o.increments)),
+            ("errors of libraries", self.total(|o| &o.library_errors)),
+        ] {
+            let counts = counts.iter().map(|(name, count)| format!("{name} {count}"));
+            let counts: Vec<String> = counts.collect();
+            if !counts.is_empty() {
+                let _ = writeln!(text, "{title}: {}", counts.join(", "));
+            }
+        }
+        for name in self.missing_kinds() {
+            let _ = writeln!(text, "FAILED, never occurred: {name}");
+        }
+        text
     }
 
     pub(crate) fn json(&self) -> String {
@@ -110,7 +152,7 @@ impl Report {
                 rows[0].why
             );
         }
-        text + &self.summary()
+        text + &self.kinds() + &self.summary()
     }
 
     fn summary(&self) -> String {
@@ -247,6 +289,10 @@ mod tests {
             effects: vec![("terms changed", 3)],
             notes: Vec::new(),
             operations: 10,
+            grants: Counts::from([("shared".to_owned(), 4), ("session".to_owned(), 0)]),
+            others: Counts::new(),
+            increments: Counts::new(),
+            library_errors: Counts::new(),
             ambiguous: 1,
             resolved: 1,
             took_effect: 1,
@@ -270,7 +316,7 @@ mod tests {
         let outcomes = outcomes.iter().map(|(row, status)| outcome(*row, *status));
         Report {
             outcomes: outcomes.collect(),
-            not_run: Vec::new(),
+            ..Report::default()
         }
     }
 
@@ -283,6 +329,16 @@ mod tests {
         assert!(text.contains("kinds of faults: 1;"), "{text}");
         assert!(text.contains("effect: 4 of 6"), "{text}");
         assert!(text.contains("runs: 2, failed: 1;"), "{text}");
+        assert!(report.has_failed());
+    }
+
+    #[test]
+    fn a_long_run_fails_if_a_kind_never_occurred() {
+        let mut report = report(&[(2, Status::Passed), (3, Status::Passed)]);
+        assert!(report.text().contains("grants: session 0, shared 8\n"));
+        assert!(!report.has_failed());
+        report.needs_every_kind = true;
+        assert!(report.text().contains("never occurred: session\n"));
         assert!(report.has_failed());
     }
 

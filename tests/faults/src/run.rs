@@ -17,7 +17,7 @@ use evermind_harness::until;
 use self::archive::Archive;
 use crate::cluster::Cluster;
 use crate::context::Context;
-use crate::load::Load;
+use crate::load::{Load, Workload, kinds};
 use crate::matrix::Row;
 use crate::outcome::{Outcome, Status};
 use crate::setup::Expect;
@@ -42,7 +42,7 @@ struct Course {
 }
 
 /// Runs a row and injects faults for `seconds`. The new directory `dir` is kept if the run fails.
-pub(crate) fn run(row: &Row, seconds: u64, dir: &Path, seed: u64) -> Outcome {
+pub(crate) fn run(row: &Row, workload: &Workload, seconds: u64, dir: &Path, seed: u64) -> Outcome {
     let start = Instant::now();
     fs::create_dir_all(dir).expect("a directory for the run");
     let load = Load::new();
@@ -52,7 +52,9 @@ pub(crate) fn run(row: &Row, seconds: u64, dir: &Path, seed: u64) -> Outcome {
     let finished = attempt(&mut course.failures, || {
         let cluster = Cluster::prepare(&row.setup, dir);
         let archive = Archive::start(NODES.map(|id| cluster.node(id).data_dir.clone()).into());
-        let completed = attempt(&mut panics, || inject(row, seconds, &cluster, &load, seed));
+        let completed = attempt(&mut panics, || {
+            inject(row, workload, seconds, &cluster, &load, seed)
+        });
         archive.finish();
         for id in NODES {
             cluster.kill(id);
@@ -75,23 +77,35 @@ pub(crate) fn run(row: &Row, seconds: u64, dir: &Path, seed: u64) -> Outcome {
 }
 
 /// Injects the faults while the clients run, heals the cluster, and waits until the nodes agree.
-fn inject(row: &Row, seconds: u64, cluster: &Cluster, load: &Load, seed: u64) -> Course {
+fn inject(
+    row: &Row,
+    workload: &Workload,
+    seconds: u64,
+    cluster: &Cluster,
+    load: &Load,
+    seed: u64,
+) -> Course {
     cluster.start();
+    let drivers = load.libraries.start(&workload.drivers, cluster, load);
     let context = Context::new(cluster, load, Duration::from_secs(seconds), seed);
     let mut failures = Vec::new();
     let served_after = attempt(&mut failures, || {
-        load.run(cluster, row.setup.clients, || {
+        load.run(cluster, row.setup.clients, workload.pause, drivers, || {
             context.await_progress();
             if row.setup.expect == Expect::NoRetry {
                 load.healthy.start(&load.timeline);
             }
             (row.inject)(&context);
             load.healthy.end(&load.timeline);
-            let healed = load.timeline.now();
+            let healed = Instant::now();
             let served_after = context.heal();
             context.await_progress();
             if row.setup.expect != Expect::Loss {
-                load.healthy.observe_healed(healed, &load.timeline);
+                load.healthy
+                    .observe_healed(load.timeline.at(healed), &load.timeline);
+                for failure in load.libraries.await_progress(healed) {
+                    context.require(false, || failure);
+                }
             }
             load.healthy.end(&load.timeline);
             served_after
@@ -199,6 +213,9 @@ fn judge(
         let text = verdict.to_string();
         failures.extend(text.lines().skip(1).map(str::to_owned));
     }
+    let of_libraries = load.libraries.violations(row.setup.rate_per_mille);
+    let violations = verdict.violations.len() + of_libraries.len();
+    failures.extend(of_libraries);
     let status = match (row.setup.expect, &lost) {
         (Expect::Loss, Some(_)) if has_effects => Status::FailedAsExpected,
         (Expect::Loss, _) => {
@@ -221,6 +238,10 @@ fn judge(
         effects: course.effects,
         notes: course.notes,
         operations: verdict.operations,
+        grants: load.recorder.with(|history| kinds::grants(history)),
+        others: load.recorder.with(|history| kinds::others(history)),
+        increments: load.libraries.increments(),
+        library_errors: load.libraries.errors(),
         ambiguous: verdict.ambiguous,
         resolved: verdict.resolved,
         took_effect: verdict.took_effect,
@@ -229,7 +250,7 @@ fn judge(
         live_views: verdict.live_views,
         retries: load.retries(),
         healthy_ms: load.healthy.total_ms(),
-        violations: verdict.violations.len(),
+        violations,
         undecided: verdict.undecided.len(),
         longest_gap_ms: load.recorder.with(|history| longest_gap_ms(history)),
         served_after_ms: u64::try_from(course.served_after.as_millis()).unwrap_or(u64::MAX),

@@ -14,7 +14,7 @@ use evermind_harness::until::until_or;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::context::Context;
-use crate::load::caller::Operation;
+use crate::load::operation::Operation;
 
 /// Number of connections kept open, each sending its request one byte at a time.
 const SLOW_CONNECTIONS: usize = 5_000;

@@ -9,7 +9,7 @@ use evermind_harness::until;
 
 use crate::cluster::{Cluster, others};
 use crate::context::Context;
-use crate::load::caller::Operation;
+use crate::load::operation::Operation;
 use crate::setup::RATES;
 
 const HOUR_S: i64 = 3_600;

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::faults::kill;
 use crate::faults::lasting::{self, Events};
 use crate::faults::messages::{NO_SPACE, STOPPED, TORN_BATCH_CUT};
-use crate::load::caller::Operation;
+use crate::load::operation::Operation;
 use crate::system::image::Images;
 use crate::system::trace::Trace;
 

@@ -7,7 +7,7 @@ use evermind_harness::cluster::NODES;
 
 use crate::cluster::others;
 use crate::context::Context;
-use crate::load::caller::Operation;
+use crate::load::operation::Operation;
 use crate::system::lan::Lan;
 
 /// Longer than an election and than the shortest leases.

@@ -15,7 +15,8 @@ use nix::unistd::Pid;
 use crate::cluster::others;
 use crate::context::Context;
 use crate::load::Load;
-use crate::load::caller::{Caller, Operation};
+use crate::load::caller::Caller;
+use crate::load::operation::Operation;
 
 /// Printed by the holding client for each write, followed by the token.
 const WRITES: &str = "write ";

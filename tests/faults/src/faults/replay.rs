@@ -6,7 +6,8 @@ use std::time::Duration;
 use evermind_checker::history::{Op, Reply};
 
 use crate::context::Context;
-use crate::load::caller::{Caller, Operation};
+use crate::load::caller::Caller;
+use crate::load::operation::Operation;
 
 /// First number of these rows' own clients.
 const NUMBER: u64 = 1_000;
@@ -37,10 +38,8 @@ impl<'s> Session<'s> {
 
 fn operation(key: &str, uuid: &str, op: Op, idempotency: Option<String>) -> Operation {
     Operation {
-        key: key.to_owned(),
-        uuid: uuid.to_owned(),
-        op,
         idempotency,
+        ..Operation::of(key, uuid, op)
     }
 }
 

@@ -1,107 +1,34 @@
 //! A client of the cluster. It records every request with its outcome.
 
+mod batch;
+
+use std::io;
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use evermind_checker::history::numbering::{Numbering, numbered};
-use evermind_checker::history::{Details, NoReply, Op, Record, Reply};
-use evermind_harness::history::reply;
-use evermind_harness::http::{Connection, Request};
-use serde_json::json;
+use evermind_checker::history::numbering::numbered;
+use evermind_checker::history::{Details, HolderView, NoReply, Op, Record, Reply};
+use evermind_harness::http::{Answer, Connection, Request, is_timeout};
+use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::load::Load;
+use crate::load::operation::Operation;
 
 /// Like the SDK, the client retries network errors, 429, 503 and 504 for at most this long.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 /// Pause between two tries. Short, because a closed connection shows at once that a node is gone.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Time for an answer in addition to the waiting window; then the client tries another node.
-/// Shorter than the server's 10 s, so that the checker sees more unknown outcomes.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+/// The id of the API key in the nodes' configuration.
+const API_KEY_ID: &str = "key_1";
 
-/// An operation, which a retry repeats unchanged.
-#[derive(Debug, Clone)]
-pub(crate) struct Operation {
-    pub(crate) key: String,
-    pub(crate) uuid: String,
-    pub(crate) op: Op,
-    pub(crate) idempotency: Option<String>,
-}
-
-impl Operation {
-    fn request(&self, api_key: &str, numbering: &Numbering) -> Request {
-        let (key, uuid) = (&self.key, &self.uuid);
-        let request = match self.op {
-            Op::Acquire {
-                lease_ms,
-                retry_attempts,
-                retry_delay_ms,
-                fifo,
-                ..
-            } => Request::json(
-                "/lock/acquire",
-                &json!({
-                    "key": key, "uuid": uuid, "lease": lease_ms, "retryAttempts": retry_attempts,
-                    "retryDelay": retry_delay_ms, "fifo": fifo,
-                }),
-            ),
-            Op::Extend { extend_by_ms } => Request::json(
-                "/lock/extend",
-                &json!({"key": key, "uuid": uuid, "extendBy": extend_by_ms}),
-            ),
-            Op::Release => Request::json("/lock/release", &json!({"key": key, "uuid": uuid})),
-            Op::Read => Request::get(format!("/v1/locks/{key}")),
-            Op::List => Request::get(format!("/v1/locks?prefix={key}")),
-            Op::Session(_) => unreachable!("the load has no sessions"),
-        };
-        let request = request.bearer(api_key);
-        let Some(name) = &self.idempotency else {
-            return request;
-        };
-        match numbered(name) {
-            Some((client, sequence)) => request
-                .with("Evermind-Client", client)
-                .with("Evermind-Operation", numbering.header(client, sequence)),
-            None => request.with("Idempotency-Key", name),
-        }
-    }
-
-    fn answer_within(&self) -> Duration {
-        match self.op {
-            Op::Acquire {
-                retry_attempts,
-                retry_delay_ms,
-                ..
-            } => ANSWER_TIMEOUT + Duration::from_millis(u64::from(retry_attempts) * retry_delay_ms),
-            _ => ANSWER_TIMEOUT,
-        }
-    }
-}
-
-impl Operation {
-    /// Acquires `key` for `lease_ms` under `uuid`, and waits for up to `window_ms`.
-    pub(crate) fn acquire(key: &str, uuid: &str, lease_ms: u64, window_ms: u64) -> Self {
-        let op = Op::Acquire {
-            lease_ms,
-            retry_attempts: u32::try_from(window_ms / 100).expect("a window of minutes"),
-            retry_delay_ms: 100,
-            retry_jitter_ms: 0,
-            fifo: true,
-        };
-        Self::of(key, uuid, op)
-    }
-
-    /// Any operation, without an `Idempotency-Key`.
-    pub(crate) fn of(key: &str, uuid: &str, op: Op) -> Self {
-        Self {
-            key: key.to_owned(),
-            uuid: uuid.to_owned(),
-            op,
-            idempotency: None,
-        }
-    }
+/// A request that was sent, with its response.
+struct Exchange {
+    connected: Instant,
+    invoked: Instant,
+    returned: Instant,
+    answer: io::Result<Answer>,
 }
 
 /// A client with one keep-alive connection, to one node at a time.
@@ -142,17 +69,17 @@ impl<'a> Caller<'a> {
     /// Retries as the contract requires until there is a definite answer. Returns `None` if there
     /// is none in time, or if the load ended.
     pub(crate) fn call_until_answered(&mut self, operation: &Operation) -> Option<Reply> {
+        self.insist(operation).map(|record| record.reply)
+    }
+
+    /// Does the same, and returns the record of the last request.
+    pub(crate) fn insist(&mut self, operation: &Operation) -> Option<Record> {
         let give_up = Instant::now() + GIVES_UP_AFTER;
         loop {
-            let reply = self.call_once(operation);
-            let again = match &reply {
-                Reply::Unknown => true,
-                Reply::Refused { status, .. } => matches!(status, 429 | 503),
-                _ => false,
+            let reply = match self.send(operation, operation.answer_within(), false) {
+                Some(record) if is_definite(&record.reply) => return Some(record),
+                other => reply_of(other),
             };
-            if !again {
-                return Some(reply);
-            }
             if self.load.is_over() {
                 return None;
             }
@@ -168,80 +95,103 @@ impl<'a> Caller<'a> {
     }
 
     pub(crate) fn call_once(&mut self, operation: &Operation) -> Reply {
-        self.send(operation, operation.answer_within(), false)
+        reply_of(self.send(operation, operation.answer_within(), false))
     }
 
     /// Sends the operation and returns its answer, but records it as lost, as if a proxy failed.
     pub(crate) fn discard_answer(&mut self, operation: &Operation) -> Reply {
-        self.send(operation, operation.answer_within(), true)
+        reply_of(self.send(operation, operation.answer_within(), true))
     }
 
     /// Sends the operation, and disconnects if there is no answer within `after`.
     pub(crate) fn disconnect_after(&mut self, operation: &Operation, after: Duration) -> Reply {
-        self.send(operation, after, false)
+        reply_of(self.send(operation, after, false))
     }
 
-    fn send(&mut self, operation: &Operation, within: Duration, lose: bool) -> Reply {
-        let Some((mut connection, opened)) = self.connected() else {
-            // Nothing was sent, so there is nothing to record.
-            return Reply::Unknown;
-        };
-        let request = operation.request(&self.api_key, &self.load.numbering);
+    /// Returns `None` if nothing was sent, so that there is nothing to record.
+    fn send(&mut self, operation: &Operation, within: Duration, lose: bool) -> Option<Record> {
+        let exchange = self.exchange(operation.request(&self.load.numbering), within)?;
+        let record = self.record_of(operation, &exchange);
+        let mut recorded = record.clone();
+        if lose {
+            (recorded.reply, recorded.log_index) = (Reply::Unknown, None);
+            recorded.details.no_reply = Some(NoReply::Disconnected);
+            self.connection = None;
+        }
+        self.load.recorder.record(recorded);
+        self.note_answer(&record);
+        Some(record)
+    }
+
+    fn exchange(&mut self, request: Request, within: Duration) -> Option<Exchange> {
+        let (mut connection, connected) = self.connected()?;
+        let request = request.bearer(&self.api_key);
         let invoked = Instant::now();
         let answer = connection.call(&request, within);
         // After the last byte of the answer.
         let returned = Instant::now();
-        let (reply, log_index) = match &answer {
-            Ok(answer) => (reply(&operation.op, answer), answer.log_index()),
-            Err(_) => (Reply::Unknown, None),
-        };
-        let recorded = if lose {
-            (Reply::Unknown, None)
-        } else {
-            (reply.clone(), log_index)
-        };
-        let unanswered = match &answer {
-            _ if lose => Some(NoReply::Disconnected),
-            Ok(_) => (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
-            Err(error) if is_timeout(error) => Some(NoReply::Disconnected),
-            Err(_) => Some(NoReply::ConnectionClosed),
-        };
-        self.load.recorder.record(Record {
+        let closing = answer.as_ref().map_or(true, |answer| {
+            let header = answer.header("connection");
+            header.is_some_and(|value| value.eq_ignore_ascii_case("close"))
+        });
+        if !closing {
+            self.connection = Some((connection, connected));
+        }
+        Some(Exchange {
+            connected,
+            invoked,
+            returned,
+            answer,
+        })
+    }
+
+    fn record_of(&self, operation: &Operation, exchange: &Exchange) -> Record {
+        let timeline = self.load.timeline;
+        let mut record = Record {
             client: self.number,
             node: self.node(),
             key: operation.key.clone(),
             uuid: operation.uuid.clone(),
             idempotency: operation.idempotency.clone(),
             op: operation.op.clone(),
-            invoked: self.load.timeline.at(invoked),
-            returned: self.load.timeline.at(returned),
-            reply: recorded.0,
-            log_index: recorded.1,
+            invoked: timeline.at(exchange.invoked),
+            returned: timeline.at(exchange.returned),
+            reply: Reply::Unknown,
+            log_index: None,
             details: Details {
-                no_reply: unanswered,
-                connected: self.load.timeline.at(opened),
+                connected: timeline.at(exchange.connected),
+                options: operation.options.clone(),
+                api_key: Some(API_KEY_ID.to_owned()),
                 ..Details::default()
             },
-        });
-        let closing = answer.as_ref().map_or(true, |answer| {
-            let header = answer.header("connection");
-            header.is_some_and(|value| value.eq_ignore_ascii_case("close"))
-        });
-        if !closing && !lose {
-            self.connection = Some((connection, opened));
+        };
+        match &exchange.answer {
+            Ok(answer) => {
+                let retry_after = answer.header("retry-after");
+                let retry_after_s = retry_after.and_then(|value| value.parse().ok());
+                read(&mut record, answer.status, retry_after_s, &answer.json());
+                record.log_index = answer.log_index();
+            }
+            Err(error) if is_timeout(error) => {
+                record.details.no_reply = Some(NoReply::Disconnected);
+            }
+            Err(_) => record.details.no_reply = Some(NoReply::ConnectionClosed),
         }
-        if reply != Reply::Unknown {
+        record
+    }
+
+    fn note_answer(&self, record: &Record) {
+        if record.reply != Reply::Unknown {
             self.load.count_answer();
         }
         // Other replies may be sent before the cluster has registered the client.
         if matches!(
-            reply,
+            record.reply,
             Reply::Granted { .. } | Reply::Extended { .. } | Reply::Released
-        ) && let Some((client, _)) = operation.idempotency.as_deref().and_then(numbered)
+        ) && let Some((client, _)) = record.idempotency.as_deref().and_then(numbered)
         {
             self.load.numbering.know(client);
         }
-        reply
     }
 
     fn connected(&mut self) -> Option<(Connection, Instant)> {
@@ -262,9 +212,26 @@ impl<'a> Caller<'a> {
     }
 }
 
-fn is_timeout(error: &std::io::Error) -> bool {
-    matches!(
-        error.kind(),
-        std::io::ErrorKind::TimedOut | std::io::ErrorKind::WouldBlock
-    )
+/// Fills in the outcome from a response, with the id of a session that it opened.
+fn read(record: &mut Record, status: u16, retry_after_s: Option<u64>, body: &Value) {
+    record.reply = Reply::of(&record.op, status, retry_after_s, body);
+    record.details.no_reply = (record.reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown);
+    record.details.fence_from = body["fenceFrom"].as_u64();
+    record.details.holder = matches!(record.reply, Reply::Held(_)).then(|| HolderView::of(body));
+    if let (Op::Session(_), "", Some(id)) = (&record.op, &*record.uuid, body["id"].as_str()) {
+        id.clone_into(&mut record.uuid);
+    }
+}
+
+fn reply_of(record: Option<Record>) -> Reply {
+    record.map_or(Reply::Unknown, |record| record.reply)
+}
+
+/// Returns `false` if the reply calls for a retry.
+fn is_definite(reply: &Reply) -> bool {
+    match reply {
+        Reply::Unknown => false,
+        Reply::Refused { status, .. } => !matches!(status, 429 | 503),
+        _ => true,
+    }
 }

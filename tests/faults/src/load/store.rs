@@ -20,17 +20,18 @@ impl FencedStores {
         key: &str,
         uuid: &str,
         token: u64,
+        fence_from: Option<u64>,
     ) -> bool {
         let mut highest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let seen = highest.entry(key.to_owned()).or_default();
         let accepted = token >= *seen;
-        *seen = token.max(*seen);
+        *seen = fence_from.unwrap_or(token).max(*seen);
         // Recorded under the mutex, so that the records have the order of the decisions.
         recorder.write(Write {
             key: key.to_owned(),
             uuid: uuid.to_owned(),
             token,
-            fence_from: None,
+            fence_from,
             at: timeline.now(),
             accepted,
         });

@@ -1,15 +1,20 @@
 //! A client's workload: a random mix of operations designed to expose bugs in a lock server.
 
-use std::thread;
+mod burst;
+mod options;
+
 use std::time::Duration;
+use std::{slice, thread};
 
 use evermind_checker::history::numbering::numbered;
-use evermind_checker::history::{Op, Reply};
+use evermind_checker::history::sessions::SessionOp;
+use evermind_checker::history::{Op, Record, Reply};
 use fastrand::Rng;
 
 use crate::cluster::Cluster;
 use crate::load::Load;
-use crate::load::caller::{Caller, Operation};
+use crate::load::caller::Caller;
+use crate::load::operation::Operation;
 
 /// Locks that all clients compete for. Each client also has one of its own.
 const SHARED_KEYS: u64 = 8;
@@ -17,6 +22,8 @@ const SHARED_KEYS: u64 = 8;
 const BRIEF_KEYS: u64 = 12;
 /// Long enough for any normal operation, and short enough that a run ends soon.
 const LEASE_MS: u64 = 4_000;
+/// Share of the single operations that are sent as a batch.
+const BATCHED_PERCENT: u8 = 20;
 
 #[derive(Debug)]
 pub(crate) struct Worker<'a> {
@@ -37,16 +44,52 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Sends an operation until it is answered. Then its outcome is no longer needed.
-    fn call(&mut self, operation: &Operation) -> Option<Reply> {
-        let reply = self.caller.call_until_answered(operation);
+    /// Sends an operation until it is answered, at first alone or as a batch.
+    fn call(&mut self, operation: &Operation) -> Option<Record> {
+        let is_batchable = matches!(
+            operation.op,
+            Op::Acquire { .. }
+                | Op::Extend { .. }
+                | Op::Release
+                | Op::Session(SessionOp::KeepAlive)
+        );
+        if is_batchable && self.happens(BATCHED_PERCENT) {
+            return self.call_together(slice::from_ref(operation)).pop()?;
+        }
+        let record = self.caller.insist(operation);
+        self.finish(operation, record.as_ref());
+        record
+    }
+
+    fn call_together(&mut self, operations: &[Operation]) -> Vec<Option<Record>> {
+        let records = self.caller.insist_in_batch(operations);
+        for (operation, record) in operations.iter().zip(&records) {
+            self.finish(operation, record.as_ref());
+        }
+        records
+    }
+
+    /// Settles an operation, and records an unexpected refusal as a failure.
+    fn finish(&mut self, operation: &Operation, record: Option<&Record>) {
         if let Some((client, sequence)) = operation.idempotency.as_deref().and_then(numbered) {
             self.caller.load.numbering.settle(client, sequence);
-            if matches!(&reply, Some(Reply::Refused { code, .. }) if code == "client_expired") {
-                self.numbered_as = client_id(self.caller.number, self.rounds);
-            }
         }
-        reply
+        let Some(Reply::Refused { status, code, .. }) = record.map(|record| &record.reply) else {
+            return;
+        };
+        if code == "client_expired" {
+            self.numbered_as = client_id(self.caller.number, self.rounds);
+        }
+        let expected: &[u16] = match operation.op {
+            Op::Acquire { .. } if operation.options.session.is_some() => &[404, 409, 423],
+            Op::Acquire { .. } => &[409, 423],
+            // An earlier attempt may have ended the lock or the session, or it expired.
+            _ => &[404, 409],
+        };
+        if !expected.contains(status) {
+            let message = format!("{operation:?}: {status} {code}");
+            self.caller.load.record_failure(message);
+        }
     }
 
     /// Half of the operations are numbered, some have an `Idempotency-Key`, and the others neither.
@@ -58,9 +101,24 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// One acquisition, from the request until it ends.
+    /// One round of the workload. Three of eight clients use options.
     pub(crate) fn cycle(&mut self) {
         self.rounds += 1;
+        if self.caller.number % 8 >= 5 {
+            self.cycle_with_options();
+        } else if self.happens(5) {
+            self.burst();
+        } else {
+            self.cycle_with_lease();
+        }
+    }
+
+    fn uuid(&self) -> String {
+        format!("{}-{}", self.caller.number, self.rounds)
+    }
+
+    /// One acquisition of a plain lease, from the request until it ends.
+    fn cycle_with_lease(&mut self) {
         let roll = self.rng.u64(..1_000);
         let expires = roll < 15;
         let disconnects = roll >= 980;
@@ -69,11 +127,8 @@ impl<'a> Worker<'a> {
             self.disconnect(&acquire);
             return;
         }
-        let Some(reply) = self.call(&acquire) else {
-            return;
-        };
-        let Reply::Granted { token, .. } = reply else {
-            self.expect(&acquire, &reply, &[423, 409]);
+        let reply = self.call(&acquire).map(|record| record.reply);
+        let Some(Reply::Granted { token, .. }) = reply else {
             return;
         };
         self.caller.load.write(&acquire.key, &acquire.uuid, token);
@@ -111,7 +166,7 @@ impl<'a> Worker<'a> {
             (_, true) => 1_000,
             _ => LEASE_MS,
         };
-        let uuid = format!("{number}-{}", self.rounds);
+        let uuid = self.uuid();
         let waits = !self.happens(15);
         let op = Op::Acquire {
             lease_ms,
@@ -122,10 +177,8 @@ impl<'a> Worker<'a> {
         };
         let idempotency = self.idempotency(format!("{uuid}-acquire"));
         Operation {
-            key,
-            uuid,
-            op,
             idempotency,
+            ..Operation::of(&key, &uuid, op)
         }
     }
 
@@ -137,7 +190,8 @@ impl<'a> Worker<'a> {
         };
         Operation {
             idempotency: self.idempotency(format!("{}-{kind}", of.uuid)),
-            ..Operation::of(&of.key, &of.uuid, op)
+            op,
+            ..of.clone()
         }
     }
 
@@ -147,7 +201,7 @@ impl<'a> Worker<'a> {
         let _ = self.caller.disconnect_after(acquire, after);
         match self.rng.u8(..3) {
             0 => {
-                let reply = self.call(acquire);
+                let reply = self.call(acquire).map(|record| record.reply);
                 if let Some(Reply::Granted { .. }) = reply {
                     self.release(acquire);
                 }
@@ -172,27 +226,12 @@ impl<'a> Worker<'a> {
     fn extend(&mut self, acquire: &Operation) {
         let extend_by_ms = self.rng.u64(200..1_000);
         let extend = self.operation(acquire, Op::Extend { extend_by_ms });
-        if let Some(reply) = self.call(&extend) {
-            self.expect(&extend, &reply, &[404, 409]);
-        }
+        self.call(&extend);
     }
 
-    /// 404 and 409 are expected: an earlier attempt may have released it, or it expired.
     fn release(&mut self, acquire: &Operation) {
         let release = self.operation(acquire, Op::Release);
-        if let Some(reply) = self.call(&release) {
-            self.expect(&release, &reply, &[404, 409]);
-        }
-    }
-
-    /// Records a refusal with any other status as a failure.
-    fn expect(&self, operation: &Operation, reply: &Reply, refusals: &[u16]) {
-        if let Reply::Refused { status, code, .. } = reply
-            && !refusals.contains(status)
-        {
-            let message = format!("{operation:?}: {status} {code}");
-            self.caller.load.record_failure(message);
-        }
+        self.call(&release);
     }
 }
 
