@@ -16,7 +16,10 @@ import java.util.concurrent.FutureTask;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 
-/** Sends each request once, and only to the newest cluster that has responded (docs/reference/clients.md). */
+/**
+ * Sends each request once, and only to the newest cluster that has responded
+ * (docs/reference/clients.md).
+ */
 final class Sender {
   private static final int RESPONSE_BYTES_MAX = 8 << 20;
 
