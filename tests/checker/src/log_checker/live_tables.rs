@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::{KeyId, LicenceId, NodeId};
+use evermind_lock::names::{Key, Resource};
 
 use super::broken;
 use crate::check::Check;
@@ -102,27 +103,29 @@ fn difference(view: &LiveView, model: &Model) -> Option<String> {
         Ok(identity) => identity,
         Err(refusal) => return Some(format!("its API key is refused: {refusal:?}")),
     };
-    let held = model.held_locks();
-    let is_listed = |key: &str| view.through.as_deref().is_none_or(|last| key <= last);
-    let own = held
-        .iter()
-        .filter(|(lock, _)| lock.identity == identity && is_listed(lock.key.as_str()));
-    let own: BTreeMap<&str, LockView> = own
-        .map(|(resource, lock)| {
-            let lock = LockView {
-                token: lock.token,
-                expires_in_ms: lock.expires_ms.saturating_sub(model.now_ms()),
-                waiting: lock.waiting,
-                fifo: lock.fifo,
-            };
-            (resource.key.as_str(), lock)
+    let modelled = |key: &str| {
+        let (identity, key) = (identity.clone(), Key::new(key).ok()?);
+        let lock = model.lock(&Resource { identity, key })?;
+        Some(LockView {
+            token: lock.token,
+            expires_in_ms: lock.expires_ms.saturating_sub(model.now_ms()),
+            waiting: lock.waiting,
+            fifo: lock.fifo,
         })
-        .collect();
-    let listed = view.held.keys().map(String::as_str);
-    let mut keys = listed.chain(own.keys().copied());
-    if let Some(key) = keys.find(|key| view.held.get(*key) != own.get(key)) {
-        let (theirs, ours) = (view.held.get(key), own.get(key));
-        return Some(format!("{key:?} is {theirs:?}, not {ours:?}"));
+    };
+    let differs = |key: &str| {
+        let (theirs, ours) = (view.held.get(key).copied(), modelled(key));
+        (theirs != ours).then(|| format!("{key:?} is {theirs:?}, not {ours:?}"))
+    };
+    // Most states differ in the first lock already, so they need no listing of the model.
+    if let Some(difference) = view.held.keys().find_map(|key| differs(key)) {
+        return Some(difference);
+    }
+    let is_listed = |key: &str| view.through.as_deref().is_none_or(|last| key <= last);
+    let held = model.held_locks().into_keys();
+    let mut own = held.filter(|lock| lock.identity == identity && is_listed(lock.key.as_str()));
+    if let Some(difference) = own.find_map(|lock| differs(lock.key.as_str())) {
+        return Some(difference);
     }
     let used = view.used.as_ref()?;
     let counted = model.used();
