@@ -5,6 +5,7 @@ pub(crate) mod elect;
 mod explain;
 mod force;
 mod history;
+mod list;
 pub(crate) mod owner;
 pub(crate) mod run;
 mod share;
@@ -20,7 +21,6 @@ use clap::Subcommand;
 use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, Response, Wait};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
-use evermind_process::say;
 use humantime::parse_duration;
 
 use self::share::ShareArgs;
@@ -87,23 +87,7 @@ enum Command {
         #[command(flatten)]
         target: admin::Target,
     },
-    /// List held locks
-    List {
-        /// List only locks whose names start with this prefix
-        #[arg(long, default_value = "", hide_default_value = true)]
-        prefix: String,
-        /// Pagination cursor from the previous page
-        #[arg(long)]
-        cursor: Option<String>,
-        /// Maximum number of locks to list
-        #[arg(long)]
-        limit: Option<u32>,
-        /// Allow a stale read from the node's local state
-        #[arg(long)]
-        stale: bool,
-        #[command(flatten)]
-        scope: admin::Scope,
-    },
+    List(list::Args),
     History(history::Args),
     /// List the clients waiting for a lock
     Waiters(admin::Waiters),
@@ -215,34 +199,44 @@ impl AcquireArgs {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let (client, json) = match &args.command {
-        Command::Run(args) => return single_threaded()?.block_on(run::run(args)),
-        Command::Show { target, stale } => return explain::run(target, *stale),
-        Command::Break(args) => return force::run(args),
-        Command::Watch(args) => return single_threaded()?.block_on(watch::run(args)),
+    match &args.command {
+        Command::Run(args) => single_threaded()?.block_on(run::run(args)),
+        Command::Show { target, stale } => explain::run(target, *stale),
+        Command::Break(args) => force::run(args),
+        Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
         #[cfg(target_os = "linux")]
-        Command::Watchdog => return run::watchdog::run(),
+        Command::Watchdog => run::watchdog::run(),
         #[cfg(target_os = "linux")]
-        Command::Exec(args) => return run::exec::run(args),
+        Command::Exec(args) => run::exec::run(args),
         #[cfg(target_os = "linux")]
-        Command::Canary => return run::watchdog::run_canary(),
+        Command::Canary => run::watchdog::run_canary(),
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }
-        | Command::Release { common, .. } => (common.connection.client()?, common.json),
-        Command::List { scope, .. } | Command::History(history::Args { scope, .. }) => {
-            (scope.client()?, scope.json)
+        | Command::Release { common, .. } => {
+            let client = common.connection.client()?.fail_fast();
+            let outcome = single_threaded()?.block_on(execute(&client, &args.command));
+            output::print(common.json, outcome, to_failure)
         }
-        Command::Waiters(admin::Waiters { target, .. })
-        | Command::Evict(admin::Evict { target, .. })
-        | Command::Limit(admin::Limit { target, .. }) => {
-            (target.scope.client()?, target.scope.json)
+        Command::List(args) => {
+            let list = async |client: &Client| list::held(client, args).await;
+            args.scope.run(list, to_failure)
         }
-    };
-    let client = client.fail_fast();
-    let outcome = single_threaded()?.block_on(execute(&client, &args.command));
-    match args.command {
-        Command::Evict(_) | Command::Limit(_) => output::print(json, outcome, to_failure_of_force),
-        _ => output::print(json, outcome, to_failure),
+        Command::History(args) => {
+            let list = async |client: &Client| history::list(client, args).await;
+            args.scope.run(list, to_failure)
+        }
+        Command::Waiters(args) => {
+            let list = async |client: &Client| admin::waiters(client, args).await;
+            args.target.scope.run(list, to_failure)
+        }
+        Command::Evict(args) => {
+            let evict = async |client: &Client| admin::evict(client, args).await;
+            args.target.scope.run(evict, to_failure_of_force)
+        }
+        Command::Limit(args) => {
+            let change = async |client: &Client| admin::set_limit(client, args).await;
+            args.target.scope.run(change, to_failure_of_force)
+        }
     }
 }
 
@@ -290,31 +284,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             });
             (response.body, format!("released {key}\n{closed}"))
         }
-        Command::List {
-            prefix,
-            cursor,
-            limit,
-            stale,
-            scope,
-        } => {
-            let identity = scope.identity.as_deref();
-            let page = client.list_of(identity, prefix, cursor.as_deref(), *limit, *stale);
-            let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
-            if let Some(cursor) = &response.value.cursor {
-                let cursor = shlex::try_quote(cursor).unwrap_or_default();
-                say!("hint: there are more locks: repeat the command with --cursor {cursor}");
-            }
-            (response.body, show::table(&response.value.locks))
-        }
-        Command::History(args) => return history::list(client, args).await,
-        Command::Waiters(args) => return admin::waiters(client, args).await,
-        Command::Evict(args) => return admin::evict(client, args).await,
-        Command::Limit(args) => return admin::set_limit(client, args).await,
-        Command::Show { .. } | Command::Run(_) | Command::Break(_) | Command::Watch(_) => {
-            unreachable!("`lock::run` dispatches these subcommands earlier")
-        }
-        #[cfg(target_os = "linux")]
-        Command::Watchdog | Command::Exec(_) | Command::Canary => unreachable!("internal commands"),
+        _ => unreachable!("`lock::run` dispatches the other subcommands earlier"),
     };
     Ok(Output { json, text })
 }

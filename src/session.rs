@@ -128,7 +128,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Open { common, .. } | Command::Close { common, .. } => {
             (common.connection.client()?, common.json)
         }
-        Command::List(args) => (args.client()?, args.scope.json),
+        Command::List(args) => return sessions::list(args),
         Command::Break(args) => return sessions::break_sessions(args),
     };
     let runtime = single_threaded()?;
@@ -157,8 +157,7 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let text = if was_open { "closed\n" } else { "" };
             (json!({ "closed": was_open }).to_string(), text.to_owned())
         }
-        Command::List(args) => return sessions::list(client, args).await,
-        Command::Run { .. } | Command::Break(_) => {
+        Command::Run { .. } | Command::List(_) | Command::Break(_) => {
             unreachable!("`session::run` dispatches these subcommands earlier")
         }
     };

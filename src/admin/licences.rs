@@ -102,7 +102,7 @@ struct LicenceArgs {
     name: String,
     /// Identity (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
     /// [default: a new identity]
-    #[arg(long, value_name = "ID", verbatim_doc_comment)]
+    #[arg(long, value_name = "IDENTITY", verbatim_doc_comment)]
     identity: Option<String>,
     /// Quota of acquire attempts per period [default: unlimited]
     #[arg(long, value_name = "N")]
@@ -232,7 +232,7 @@ async fn show(client: &Client, id: &str) -> Result<(String, String), Error> {
 }
 
 /// Fetches all licences, and returns them both as raw JSON and parsed.
-async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
+pub(super) async fn all_pages(client: &Client) -> Result<(Vec<Value>, Vec<LicenceInfo>), Error> {
     let (mut bodies, mut licences) = (Vec::new(), Vec::new());
     let mut cursor = None;
     loop {
@@ -269,7 +269,7 @@ fn failure(error: Error) -> Failure {
         ),
         Some(Code::LicenceInactive) => (
             exit::REFUSED,
-            "to keep access to the locks of this licence, create a new licence with the same identity: `evermind licences create --identity ID`",
+            "to keep access to the locks of this licence, create a new licence with the same identity: `evermind licences create --identity IDENTITY`",
         ),
         _ => return to_failure(error),
     };

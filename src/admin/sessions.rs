@@ -8,10 +8,11 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
 
+use super::identity::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
-use crate::cli::client_error::to_failure_of_force;
+use crate::cli::client_error::{to_failure, to_failure_of_force};
 use crate::cli::connection::Connection;
-use crate::cli::output::{self, Output};
+use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, table};
 
@@ -20,14 +21,14 @@ pub(crate) const NAME_PREFIX: &str = "ses_";
 
 /// The sessions to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Scope {
+struct Scope {
     /// Select the sessions that this API key opened, even if it was deleted; for example key_7
     #[arg(long, value_name = "ID", value_parser = parse_key_id)]
     #[allow(clippy::doc_markdown, reason = "the text is shown by --help")]
     api_key_id: Option<String>,
-    /// Identity (namespace) of the sessions; authenticates with the admin token instead of an API
-    /// key
-    #[arg(long, value_name = "ID")]
+    /// Identity (namespace) of the sessions, as printed by `licences list`; authenticates with the
+    /// admin token instead of an API key
+    #[arg(long)]
     identity: Option<String>,
     #[command(flatten)]
     connection: Connection,
@@ -35,7 +36,7 @@ pub(crate) struct Scope {
     admin: AdminToken,
     /// Print the result as JSON
     #[arg(long)]
-    pub(crate) json: bool,
+    json: bool,
 }
 
 fn parse_key_id(text: &str) -> Result<String, &'static str> {
@@ -51,6 +52,14 @@ impl Scope {
         match self.identity {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
+        }
+    }
+
+    fn search(&self) -> Search<'_> {
+        Search {
+            identity: self.identity.as_deref(),
+            connection: &self.connection,
+            admin: &self.admin,
         }
     }
 
@@ -83,11 +92,11 @@ pub(crate) struct List {
     #[arg(long, conflicts_with = "identity")]
     all_identities: bool,
     #[command(flatten)]
-    pub(crate) scope: Scope,
+    scope: Scope,
 }
 
 impl List {
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
+    fn client(&self) -> Result<Client, Failure> {
         if self.all_identities {
             return self.scope.admin.client(&self.scope.connection.nodes);
         }
@@ -104,7 +113,18 @@ pub(crate) struct Break {
     scope: Scope,
 }
 
-pub(crate) async fn list(client: &Client, args: &List) -> Result<Output, Error> {
+pub(crate) fn list(args: &List) -> Result<ExitCode, Failure> {
+    let client = args.client()?.fail_fast();
+    let runtime = single_threaded()?;
+    let outcome = runtime.block_on(read_table(&client, args));
+    runtime.block_on(
+        args.scope
+            .search()
+            .print(args.scope.json, outcome, to_failure),
+    )
+}
+
+async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
     let of = if args.all_identities {
         SessionsOf::AllIdentities
     } else {
@@ -129,10 +149,12 @@ pub(crate) async fn list(client: &Client, args: &List) -> Result<Output, Error> 
     let mut header = vec!["NAME"];
     header.extend(args.all_identities.then_some("IDENTITY"));
     header.extend(["TTL", "LEFT", "OPEN", "LOCKS", "API KEY", "OWNER"]);
-    Ok(Output {
+    let nothing = (sessions.is_empty() && !args.all_identities).then_some("no sessions");
+    let output = Output {
         json: json!({ "sessions": sessions }).to_string(),
         text: table::render(&header, &rows),
-    })
+    };
+    Ok(Found { output, nothing })
 }
 
 pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
@@ -145,17 +167,19 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
         );
     }
     let client = args.scope.client()?.fail_fast();
-    let closed = single_threaded()?.block_on(force_close(&client, args));
+    let (runtime, search) = (single_threaded()?, args.scope.search());
+    let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
         let identity = args.scope.identity.as_ref();
         let flag = identity.map_or(String::new(), |id| format!(" --identity {id}"));
-        return Err(Failure::new(format!("no open session is named {name}"))
+        let failure = Failure::new(format!("no open session is named {name}"))
             .hint(format!(
                 "`evermind session list{flag}` shows the open sessions"
             ))
-            .code(NO_SUCH));
+            .code(NO_SUCH);
+        return Err(runtime.block_on(search.explain(failure)));
     }
-    let output = closed.map(|names| {
+    let found = closed.map(|names| {
         let text = match names.as_slice() {
             [name] => format!("closed {name}\n"),
             _ => format!("closed {} sessions\n", names.len()),
@@ -166,9 +190,11 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
             );
         }
         let json = json!({ "closed": names }).to_string();
-        Output { json, text }
+        let nothing = names.is_empty().then_some("no such sessions");
+        let output = Output { json, text };
+        Found { output, nothing }
     });
-    output::print(args.scope.json, output, to_failure_of_force)
+    runtime.block_on(search.print(args.scope.json, found, to_failure_of_force))
 }
 
 /// Force-closes the selected sessions. Returns the names of those that were still open.

@@ -65,6 +65,12 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
         }
+        // Only the message tells this refusal from a missing permission.
+        Error::Refused(problem)
+            if problem.code == Code::Forbidden && problem.message.contains("its prefix") =>
+        {
+            (REFUSED, OUTSIDE_PREFIX)
+        }
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
@@ -96,7 +102,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
 pub(crate) fn to_failure_of_force(error: Error) -> Failure {
     let hint = match error.code() {
         Some(Code::Forbidden) => {
-            "use the admin token with --identity ID (`default` for a cluster's first API key, and under `evermind dev`), or an API key from `evermind keys create --allow read --allow force`"
+            "use the admin token with --identity IDENTITY (`default` for a cluster's first API key, and under `evermind dev`), or an API key from `evermind keys create --allow read --allow force`"
         }
         Some(Code::LockNotFound) => {
             "nothing was changed: `evermind lock list` shows the held locks"
@@ -108,6 +114,8 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that prefix as --prefix if the command has the flag, or use an API key without a prefix";
 
 const WRITER_WAITS: &str =
     "finish and release the lock; or retry while the lease lasts, in case the writer stops waiting";
@@ -121,7 +129,10 @@ const NO_MAJORITY: &str = "start the other nodes, or check the network between t
 #[allow(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn of_code(code: Code) -> (u8, &'static str) {
     match code {
-        Code::LockHeld => (NOT_ACQUIRED, "wait longer, for example with --wait 30s"),
+        Code::LockHeld => (
+            NOT_ACQUIRED,
+            "`evermind lock show` prints the holders and the queue; --wait sets the time to wait",
+        ),
         Code::Evicted => (
             NOT_ACQUIRED,
             "an administrator evicted the request: ask why before you retry; `evermind audit` shows who it was",

@@ -1,10 +1,14 @@
 //! `evermind lock waiters`, `evict` and `limit`: lock administration.
 
+use std::process::ExitCode;
+
 use evermind_api::BOOTSTRAP_IDENTITY;
 use evermind_client::{Client, Code, Error, LockOf, WaiterInfo};
 use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
+use crate::admin::identity::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
 use crate::cli::duration;
@@ -24,8 +28,9 @@ pub(super) struct Target {
 /// The identity whose locks a command reads or changes, and the credentials to use.
 #[derive(Debug, clap::Args)]
 pub(super) struct Scope {
-    /// Identity (namespace) of the lock; authenticates with the admin token instead of an API key
-    #[arg(long, value_name = "ID")]
+    /// Identity (namespace) of the lock, as printed by `licences list`; authenticates with the
+    /// admin token instead of an API key
+    #[arg(long)]
     pub(super) identity: Option<String>,
     #[command(flatten)]
     connection: Connection,
@@ -42,6 +47,26 @@ impl Scope {
             Some(_) => self.admin.client(&self.connection.nodes),
             None => self.connection.client(),
         }
+    }
+
+    pub(super) fn search(&self) -> Search<'_> {
+        Search {
+            identity: self.identity.as_deref(),
+            connection: &self.connection,
+            admin: &self.admin,
+        }
+    }
+
+    /// Runs a command, and prints its result. `failure` converts its errors.
+    pub(super) fn run(
+        &self,
+        command: impl AsyncFnOnce(&Client) -> Result<Found, Error>,
+        failure: impl FnOnce(Error) -> Failure,
+    ) -> Result<ExitCode, Failure> {
+        let client = self.client()?.fail_fast();
+        let runtime = single_threaded()?;
+        let outcome = runtime.block_on(command(&client));
+        runtime.block_on(self.search().print(self.json, outcome, failure))
     }
 
     /// Returns a client with the admin token, if there is one and no flag has chosen a credential
@@ -138,16 +163,18 @@ pub(super) struct Limit {
     limit: u32,
 }
 
-pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Output, Error> {
+pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Error> {
     let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.limit);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     if let Some(cursor) = &response.value.cursor {
         say!("hint: there are more waiters: repeat the command with --cursor {cursor}");
     }
-    Ok(Output {
+    let nothing = response.value.waiters.is_empty().then_some("no waiters");
+    let output = Output {
         text: waiters_table(&response.value.waiters),
         json: response.body,
-    })
+    };
+    Ok(Found { output, nothing })
 }
 
 pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
@@ -171,27 +198,30 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
     table::render(&header, &rows)
 }
 
-pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Output, Error> {
+pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Found, Error> {
     let evict = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
         client.evict_waiter(lock, args.ticket).await
     });
     progress::wait_for(client, NO_RESPONSE_YET, evict).await?;
-    Ok(Output {
+    let output = Output {
         json: r#"{"evicted":true}"#.to_owned(),
         text: format!("evicted the waiter with ticket {}\n", args.ticket),
-    })
+    };
+    Ok(output.into())
 }
 
-pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Output, Error> {
+pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Error> {
     let change = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
         client.set_limit(lock, args.limit).await
     });
     let response = progress::wait_for(client, NO_RESPONSE_YET, change).await?;
     let (key, permits) = (&args.target.key, response.value.permits_in_use);
-    Ok(Output {
+    let nothing = (permits == 0).then_some("no holders");
+    let output = Output {
         json: response.body,
         text: format!("limited {key}\nlimit  {}\nheld   {permits}\n", args.limit),
-    })
+    };
+    Ok(Found { output, nothing })
 }
 
 pub(super) fn shown(text: Option<&str>) -> String {

@@ -7,24 +7,24 @@ use evermind_client::{
     Blockers, Client, Code, Deadlock, Error, LockInfo, Mode, WaitEdge, WaitParty,
 };
 use evermind_process::exit::{Failure, NOT_HELD};
-use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
 use super::admin::{self, Target};
 use super::show;
 use crate::cli::client_error::to_failure;
 use crate::cli::duration;
-use crate::cli::output::{self, Output};
+use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 /// Maximum waiters that are shown.
 const QUEUE_MAX: u32 = 10;
 
 pub(super) fn run(target: &Target, is_stale: bool) -> Result<ExitCode, Failure> {
-    let client = target.scope.client()?.fail_fast();
-    let read = progress::wait_for(&client, NO_RESPONSE_YET, read(&client, target, is_stale));
-    let outcome = single_threaded()?.block_on(read);
-    output::print(target.scope.json, outcome, |error| match &error {
+    let show = async |client: &Client| {
+        let read = progress::wait_for(client, NO_RESPONSE_YET, read(client, target, is_stale));
+        Ok(read.await?.into())
+    };
+    target.scope.run(show, |error| match &error {
         Error::Refused(problem)
             if problem.code == Code::LockNotFound && problem.reserved.is_none() =>
         {

@@ -11,7 +11,7 @@ use evermind_process::say;
 use super::admin::{Applies, Target, is_forbidden, shown};
 use crate::cli::client_error::to_failure_of_force;
 use crate::cli::duration;
-use crate::cli::output::{self, Output};
+use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 /// Force-release a lock held by another client, for example a hung one
@@ -48,7 +48,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         );
     }
     let runtime = single_threaded()?;
-    let print = |outcome| output::print(target.scope.json, outcome, to_failure_of_force);
+    let (search, json) = (target.scope.search(), target.scope.json);
+    let print = |outcome| runtime.block_on(search.print(json, outcome, to_failure_of_force));
     let token = match args.token {
         Some(token) if !asks => token,
         _ => {
@@ -82,7 +83,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Output {
             json: response.body,
             text: format!("released {key}\ntoken  {token}\nowner  {owner}\n"),
-        }
+        }.into()
     }))
 }
 

@@ -7,6 +7,7 @@ use evermind_process::say;
 use humantime::parse_duration;
 
 use super::admin::{Scope, shown};
+use crate::admin::identity::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, table};
@@ -33,7 +34,7 @@ pub(super) struct Args {
     pub(super) scope: Scope,
 }
 
-pub(super) async fn list(client: &Client, args: &Args) -> Result<Output, Error> {
+pub(super) async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
     let query = HistoryQuery {
         identity: args.scope.identity.as_deref(),
         key: args.key.as_deref(),
@@ -46,10 +47,13 @@ pub(super) async fn list(client: &Client, args: &Args) -> Result<Output, Error> 
     if let Some(cursor) = &response.value.cursor {
         say!("hint: there are older records: repeat the command with --cursor {cursor}");
     }
-    Ok(Output {
-        text: text(&response.value, args.key.is_none()),
+    let page = response.value;
+    let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some("no records");
+    let output = Output {
+        text: text(&page, args.key.is_none()),
         json: response.body,
-    })
+    };
+    Ok(Found { output, nothing })
 }
 
 /// Removes the fraction of a second from an RFC 3339 time in UTC.

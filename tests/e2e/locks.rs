@@ -4,6 +4,7 @@ mod deadlocks;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
 mod fifo_order;
+mod identities;
 mod long_waits;
 mod oversight;
 mod reattachment;

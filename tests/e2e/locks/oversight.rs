@@ -68,7 +68,7 @@ fn a_lock_is_taken_from_a_holder_that_hangs() {
     let breaks = ["break", "deploy", "--token", &token, "--reason", "it hangs"];
     let mut without_admin_token = lock(&cluster, &breaks);
     without_admin_token.env_remove("EVERMIND_ADMIN_TOKEN");
-    run(without_admin_token, SOON).failed(REFUSED, "--identity ID (`default`");
+    run(without_admin_token, SOON).failed(REFUSED, "--identity IDENTITY (`default`");
     let as_operator = [&breaks[..], &["--identity", "default"]].concat();
     let broken = run(lock(&cluster, &as_operator), SOON);
     assert!(

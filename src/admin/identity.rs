@@ -1,0 +1,126 @@
+//! Explains a free lock or an empty list, which may only mean that the identity was the wrong one.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use evermind_client::{Client, Code, Error, LicenceInfo};
+use evermind_process::exit::Failure;
+use evermind_process::say;
+
+use super::licences::all_pages;
+use crate::cli::admin_connection::AdminToken;
+use crate::cli::connection::Connection;
+use crate::cli::output::{self, Output};
+
+/// Timeout for reading the licences. It is short, because the command already has its result.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+const OTHER_TEAMS: &str =
+    "for another team, pass --identity with its IDENTITY from `evermind licences list`";
+
+/// The result of a command that reads or changes the locks or sessions of one identity.
+pub(crate) struct Found {
+    pub(crate) output: Output,
+    /// Set if the identity had nothing that matches, for example to "no locks".
+    pub(crate) nothing: Option<&'static str>,
+}
+
+impl From<Output> for Found {
+    fn from(output: Output) -> Self {
+        Self {
+            output,
+            nothing: None,
+        }
+    }
+}
+
+/// The identity in which a command has searched, and the credentials that it could use.
+pub(crate) struct Search<'a> {
+    /// The value of `--identity`, or `None` for the identity of the API key.
+    pub(crate) identity: Option<&'a str>,
+    pub(crate) connection: &'a Connection,
+    pub(crate) admin: &'a AdminToken,
+}
+
+impl Search<'_> {
+    /// Works like [`output::print`]. If nothing was found, also tells an operator where the command
+    /// has searched, and fails if no licence has that identity.
+    ///
+    /// The identity is not checked earlier, because locks can outlive their licence.
+    pub(crate) async fn print(
+        &self,
+        json: bool,
+        outcome: Result<Found, Error>,
+        failure: impl FnOnce(Error) -> Failure,
+    ) -> Result<ExitCode, Failure> {
+        let error = match outcome {
+            Ok(Found { output, nothing }) => {
+                if let Some(nothing) = nothing
+                    && let Some(place) = self.place().await?
+                {
+                    say!("hint: {nothing} in {place}; {OTHER_TEAMS}");
+                }
+                return output::print(json, Ok(output), failure);
+            }
+            Err(error) => error,
+        };
+        let is_missing = matches!(&error, Error::Refused(problem) if problem.reserved.is_none()
+            && matches!(problem.code, Code::LockNotFound | Code::WaiterNotFound));
+        let is_invalid = error.code() == Some(&Code::InvalidRequest);
+        match output::print(json, Err(error), failure) {
+            Err(failure) if is_missing => Err(self.explain(failure).await),
+            // The name of a licence need not be a valid identity.
+            Err(failure) if is_invalid => Err(self.place().await.err().unwrap_or(failure)),
+            outcome => outcome,
+        }
+    }
+
+    /// Adds the identity to a failure that reports a missing lock, waiter or session.
+    pub(crate) async fn explain(&self, mut failure: Failure) -> Failure {
+        let place = match self.place().await {
+            Ok(Some(place)) => place,
+            Ok(None) => return failure,
+            Err(unknown) => return unknown,
+        };
+        if self.identity.is_some() {
+            failure.message = format!("in {place}: {}", failure.message);
+        }
+        let hint = failure.hint.take().map(|hint| hint + "; ");
+        failure.hint(hint.unwrap_or_default() + OTHER_TEAMS)
+    }
+
+    /// Describes the identity, or returns `None` if there is no admin token to search another.
+    /// Fails if no licence has the identity.
+    async fn place(&self) -> Result<Option<String>, Failure> {
+        let Ok(operator) = self.admin.client(&self.connection.nodes) else {
+            return Ok(None);
+        };
+        let Some(identity) = self.identity else {
+            return Ok(Some("the identity of the API key".to_owned()));
+        };
+        check(&operator.fail_fast(), identity).await?;
+        Ok(Some(format!("the identity {identity:?}")))
+    }
+}
+
+async fn check(operator: &Client, identity: &str) -> Result<(), Failure> {
+    let Ok(Ok((_, licences))) = tokio::time::timeout(TIMEOUT, all_pages(operator)).await else {
+        say!("warning: could not check whether a licence has the identity {identity:?}");
+        return Ok(());
+    };
+    if licences.iter().any(|licence| licence.identity == identity) {
+        return Ok(());
+    }
+    let is_meant = |licence: &&LicenceInfo| licence.id == identity || licence.name == identity;
+    let advice = |licence: &LicenceInfo| {
+        let (id, name, identity) = (&licence.id, &licence.name, &licence.identity);
+        format!("for the licence {id} ({name:?}), pass --identity {identity}")
+    };
+    // Names need not be unique.
+    let meant: Vec<_> = licences.iter().filter(is_meant).map(advice).collect();
+    let hint = match meant.len() {
+        1..=3 => meant.join("; "),
+        _ => "`evermind licences list` shows the identities, in the column IDENTITY".to_owned(),
+    };
+    Err(Failure::usage(format!("no licence has the identity {identity:?}")).hint(hint))
+}

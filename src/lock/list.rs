@@ -1,0 +1,46 @@
+//! `evermind lock list`: the held locks.
+
+use evermind_client::{Client, Error};
+use evermind_process::say;
+
+use super::admin::Scope;
+use super::show;
+use crate::admin::identity::Found;
+use crate::cli::output::Output;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// List held locks
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// List only locks whose names start with this prefix
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Pagination cursor from the previous page
+    #[arg(long)]
+    cursor: Option<String>,
+    /// Maximum number of locks to list
+    #[arg(long)]
+    limit: Option<u32>,
+    /// Allow a stale read from the node's local state
+    #[arg(long)]
+    stale: bool,
+    #[command(flatten)]
+    pub(super) scope: Scope,
+}
+
+pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
+    let (identity, cursor) = (args.scope.identity.as_deref(), args.cursor.as_deref());
+    let page = client.list_of(identity, &args.prefix, cursor, args.limit, args.stale);
+    let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
+    let page = response.value;
+    if let Some(cursor) = &page.cursor {
+        let cursor = shlex::try_quote(cursor).unwrap_or_default();
+        say!("hint: there are more locks: repeat the command with --cursor {cursor}");
+    }
+    let nothing = (page.locks.is_empty() && page.cursor.is_none()).then_some("no locks");
+    let output = Output {
+        json: response.body,
+        text: show::table(&page.locks),
+    };
+    Ok(Found { output, nothing })
+}

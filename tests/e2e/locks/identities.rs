@@ -1,0 +1,96 @@
+//! Commands that find nothing, because the lock belongs to another identity or prefix.
+
+use std::time::Duration;
+
+use crate::harness::TestCluster;
+use crate::harness::command::{Ended, run};
+
+const SOON: Duration = Duration::from_secs(40);
+/// The documented codes of `evermind lock --help`.
+const USAGE: i32 = 2;
+const NOT_HELD: i32 = 3;
+const REFUSED: i32 = 77;
+
+/// The commands that report a missing lock, waiter or session as an error.
+const FAILING: [&str; 4] = [
+    "lock show deploy",
+    "lock break deploy --yes --reason test",
+    "lock evict deploy --ticket 1",
+    "session break ses_99",
+];
+/// The commands that succeed with an empty result.
+const EMPTY: [&str; 6] = [
+    "lock list",
+    "lock history deploy",
+    "lock waiters deploy",
+    "lock limit deploy 2",
+    "session list",
+    "session break --api-key-id key_9",
+];
+
+fn with(cluster: &TestCluster, variable: (&str, &str), line: &str) -> Ended {
+    let mut command = cluster.command(&line.split(' ').collect::<Vec<_>>());
+    command.env(variable.0, variable.1);
+    run(command, SOON)
+}
+
+fn operator(cluster: &TestCluster, line: &str) -> Ended {
+    let token = ("EVERMIND_ADMIN_TOKEN", cluster.admin_token.as_str());
+    with(cluster, token, line)
+}
+
+/// Creates the licence `lic_2`, named `ci.team`. Returns its identity, and an API key with `flags`.
+fn team(cluster: &TestCluster, flags: &str) -> (String, String) {
+    let licence = operator(cluster, "licences create --name ci.team --json").json();
+    assert_eq!(licence["id"], "lic_2");
+    let variable = (
+        "EVERMIND_LICENCE_KEY",
+        licence["licenceKey"].as_str().unwrap(),
+    );
+    let key = with(cluster, variable, &format!("keys create {flags}")).stdout;
+    let identity = licence["identity"].as_str().unwrap();
+    (identity.to_owned(), key.trim().to_owned())
+}
+
+#[test]
+fn an_operator_who_searches_the_wrong_identity_is_led_to_the_right_one() {
+    let cluster = TestCluster::start();
+    let (identity, key) = team(&cluster, "--name ci");
+    let as_team = |line| with(&cluster, ("EVERMIND_API_KEY", &key), line);
+    assert!(as_team("lock acquire deploy --lease 1h").status.success());
+    let search = |line, identity| operator(&cluster, &format!("{line} --identity {identity}"));
+
+    let other_teams = "pass --identity with its IDENTITY from `evermind licences list`";
+    operator(&cluster, "lock show deploy").failed(NOT_HELD, other_teams);
+    operator(&cluster, "lock list").failed(0, other_teams);
+    for (lines, code) in [(&FAILING[..], NOT_HELD), (&EMPTY[..], 0)] {
+        for line in lines {
+            let ended = search(*line, "default");
+            ended.failed(code, "in the identity \"default\"");
+            ended.failed(code, other_teams);
+            for mistaken in ["lic_2", "ci.team"] {
+                search(*line, mistaken).failed(USAGE, &format!("pass --identity {identity}"));
+            }
+        }
+    }
+    search("lock list", "nobody").failed(USAGE, "no licence has the identity \"nobody\"");
+
+    // Without the admin token, no other identity can be searched.
+    assert_eq!(as_team("lock list --prefix other").stderr, "");
+    // The locks of a revoked licence stay visible.
+    assert!(operator(&cluster, "licences revoke lic_2").status.success());
+    for line in ["lock show deploy", "lock list", "lock history deploy"] {
+        let ended = search(line, &identity);
+        let is_found = ended.status.success() && ended.stderr.is_empty();
+        assert!(is_found, "{ended:?}");
+    }
+}
+
+#[test]
+fn an_api_key_with_a_prefix_is_told_to_pass_it() {
+    let cluster = TestCluster::start();
+    let (_, key) = team(&cluster, "--prefix deploy/");
+    let as_team = |line| with(&cluster, ("EVERMIND_API_KEY", &key), line);
+    as_team("lock history").failed(REFUSED, "--prefix");
+    assert!(as_team("lock history --prefix deploy/").status.success());
+}
