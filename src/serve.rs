@@ -12,6 +12,8 @@ use evermind_raft::peer::{Connect, PeerStream, Tcp};
 use evermind_server::{Args, Environment};
 use futures_util::future::BoxFuture;
 
+use crate::cli::variables::with_sdk_variables;
+
 /// Runs a node. `cli` is the clap definition of `evermind`, and `matches` the parsed arguments.
 pub(crate) fn run(
     args: &Args,
@@ -21,7 +23,7 @@ pub(crate) fn run(
     let flags = matches.subcommand_matches("serve");
     let flags = flags.expect("the command line has the `serve` subcommand");
     let environment = Environment {
-        cli,
+        cli: with_sdk_variables(cli),
         connector: Arc::new(TcpWithDns),
         parse_url: |url| match url.parse::<Endpoint>() {
             Ok(endpoint) => Ok(endpoint.to_string()),

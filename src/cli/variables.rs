@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use evermind_process::exit::Failure;
 use evermind_process::say;
 
@@ -10,6 +10,12 @@ use super::target::{CONTEXT_VARIABLE, URL_VARIABLE};
 
 /// Parts of a name that suggest that the variable is meant to select the cluster.
 const ADDRESS_WORDS: [&str; 6] = ["URL", "ENDPOINT", "ADDR", "HOST", "SERVER", "CONTEXT"];
+
+/// Adds the variable that only the SDKs read, the path of the server for their test helpers, so
+/// that a check accepts it. The result is not meant for parsing.
+pub(crate) fn with_sdk_variables(cli: Command) -> Command {
+    cli.arg(Arg::new("sdk_binary").env("EVERMIND_BIN"))
+}
 
 /// Checks the variables of a command that connects to a cluster. An unknown variable is only a
 /// warning, because it may be meant for the command of `lock run`. It is an error if it looks like
@@ -29,10 +35,11 @@ pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> 
         || [URL_VARIABLE, CONTEXT_VARIABLE]
             .into_iter()
             .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+    let known = with_sdk_variables(cli.clone());
     let is_ours = |(name, _): &(OsString, _)| name.as_encoded_bytes().starts_with(b"EVERMIND_");
     for variable in std::env::vars_os().filter(is_ours) {
         let name = variable.0.to_string_lossy().into_owned();
-        let Err(failure) = evermind_server::check_variables([variable].into_iter(), cli) else {
+        let Err(failure) = evermind_server::check_variables([variable].into_iter(), &known) else {
             continue;
         };
         if !is_selected && ADDRESS_WORDS.iter().any(|word| name.contains(word)) {

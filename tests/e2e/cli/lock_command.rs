@@ -152,6 +152,24 @@ fn the_command_does_not_run_without_the_lock() {
     assert!(!file.exists(), "it ran without the lock");
     let is_explained = ended.stderr.starts_with("evermind: waiting for job: ");
     assert!(is_explained, "no reason for the wait: {}", ended.stderr);
+
+    let skips = lock_run(&cluster, "job", &["--wait", "0"], &script);
+    let ended = run(skips, ENDS_WITHIN);
+    ended.failed(NOT_ACQUIRED, "hint: `evermind lock show`");
+    assert!(!ended.stderr.contains("longer"), "{ended:?}");
+}
+
+#[test]
+fn the_variable_of_the_test_helpers_is_accepted() {
+    let cluster = TestCluster::start();
+    let with_variable = |arguments: &[&str]| {
+        let mut command = cluster.command(arguments);
+        command.env("EVERMIND_BIN", "/opt/evermind");
+        run(command, ENDS_WITHIN)
+    };
+    assert_eq!(with_variable(&["lock", "list"]).stderr, "");
+    // A node checks its variables before its settings.
+    with_variable(&["serve"]).failed(2, "data-dir");
 }
 
 #[test]
