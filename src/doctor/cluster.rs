@@ -47,6 +47,10 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
         let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
         Finding::error("disk", message, hint)
     }));
+    findings.extend(views::refused(&views).into_iter().map(|message| {
+        let hint = "restart that node with the new binary; a rollback is not possible after `evermind cluster upgrade`";
+        Finding::error("versions", message, hint)
+    }));
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     findings.extend(super::backups::check(known.clone()));
@@ -58,7 +62,7 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
         ));
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
-        findings.push(versions(newest));
+        findings.push(versions(newest, &views));
         findings.push(names(newest, is_node).await);
     }
     findings.extend(clocks(&client).await);
@@ -145,16 +149,16 @@ fn restoring<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding
     ))
 }
 
-fn versions(cluster: &ClusterInfo) -> Finding {
+fn versions(cluster: &ClusterInfo, views: &[View]) -> Finding {
     const CHECK: &str = "versions";
     let mut nodes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for member in cluster.members.iter().filter(|m| !m.version.is_empty()) {
-        nodes
-            .entry(&member.version)
-            .or_default()
-            .push(member.label());
+    let mut unknown = None;
+    for member in &cluster.members {
+        match views::self_report(views, member).version.as_str() {
+            "" => unknown = unknown.or(Some(member)),
+            version => nodes.entry(version).or_default().push(member.label()),
+        }
     }
-    let unknown = cluster.members.iter().find(|m| m.version.is_empty());
     if let Some(member) = unknown.filter(|_| nodes.len() <= 1) {
         return Finding::ok(
             CHECK,

@@ -1,6 +1,7 @@
 //! The commands that change cluster membership.
 
 mod args;
+mod upgrade;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -20,10 +21,6 @@ use super::wait::{Goal, wait};
 use super::{context, names};
 use crate::cli::client_error::to_failure;
 use crate::cli::output::{self, Output};
-
-/// Timeout for a node to apply the new cluster version.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a command stops. With `--json`, a failed request prints the server's response.
 enum Stop {
@@ -135,13 +132,9 @@ impl Operator<'_> {
                 format!("{} replaced {}", self.label(new), self.label(old))
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
-            Command::Upgrade { .. } => {
-                // The leader records a node's release a moment after its restart. If the wait
-                // fails, the request below is refused with the reason.
-                let _ = wait(&self.observer, REPORT_TIMEOUT, Goal::SameRelease).await;
-                self.client.raise_level().await?;
-                let cluster = wait(&self.observer, UPGRADE_TIMEOUT, Goal::Upgraded).await?;
-                format!("the cluster version is {}", cluster.level)
+            Command::Upgrade { force, .. } => {
+                let level = upgrade::run(&self.client, &self.observer, *force).await?;
+                format!("the cluster version is {level}")
             }
             Command::Wait { timeout, .. } => {
                 wait(&self.observer, *timeout, Goal::AllUp).await?;

@@ -65,8 +65,7 @@ impl Quorum {
         let agree = if asked >= addresses.len() {
             let mut following: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             for info in known.iter().filter(|info| voters.contains(&info.id)) {
-                // A node with a stalled disk may still get heartbeats, but cannot append entries.
-                if let Some(leader) = info.leader.filter(|_| !info.disk_stalled) {
+                if let Some(leader) = views::followed(views, info) {
                     following.entry(leader).or_default().insert(info.id);
                 }
             }
@@ -170,6 +169,23 @@ mod tests {
         views[1].1.as_mut().unwrap().value.disk_stalled = true;
         assert_eq!(Quorum::of(&views).unwrap().missing, [2]);
         assert_eq!(views::stalled(&views), ["the disk of node 2 is stalled"]);
+    }
+
+    #[test]
+    fn a_voter_is_missing_if_the_others_contradict_it() {
+        let missing = |change: fn(&mut ClusterInfo, &mut ClusterInfo)| {
+            let mut views: Vec<View> = (1..=3).map(|id| view(id, Some(1))).collect();
+            let [(_, Ok(leader)), _, (_, Ok(third))] = &mut views[..] else {
+                unreachable!()
+            };
+            leader.value.role = NodeRole::Leader;
+            leader.value.members[1].silence_ms = Some(50);
+            change(&mut leader.value, &mut third.value);
+            Quorum::of(&views).unwrap().missing
+        };
+        assert!(missing(|_, _| {}).is_empty());
+        assert_eq!(missing(|l, _| l.members[2].silence_ms = Some(5_000)), [3]);
+        assert_eq!(missing(|_, third| third.term = 0), [3]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) fn render(views: &[View]) -> String {
             role(member, cluster).to_owned(),
             state(member).to_owned(),
             lag.map(|lag| lag.to_string()).unwrap_or_default(),
-            member.version.clone(),
+            views::self_report(views, member).version.clone(),
             member.region.clone(),
             member.http.clone(),
             member.peer.clone(),
@@ -77,7 +77,7 @@ fn health(cluster: &ClusterInfo, quorum: &Quorum, are_all_up: bool) -> String {
     let is_changing = cluster.joint
         || !cluster.pending_names.is_empty()
         || !cluster.members.iter().all(is_settled);
-    let word = match (are_all_up, is_changing) {
+    let word = match (are_all_up && up == voters, is_changing) {
         (false, _) => "degraded",
         (true, true) => "changing",
         (true, false) => "healthy",
@@ -106,6 +106,7 @@ fn state(member: &MemberInfo, views: &[View], quorum: Option<&Quorum>) -> &'stat
     match own {
         Some(own) if own.disk_stalled => "disk stalled",
         Some(own) if own.leader.is_none() => "no leader",
+        Some(own) if views::followed(views, own).is_none() => "down",
         _ if is_lagging => "lagging",
         Some(_) => UP,
         None if is_missing => "down",

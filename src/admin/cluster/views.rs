@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{Client, ClusterInfo, Endpoint, Error, NodeRole, Response};
+use evermind_client::{Client, ClusterInfo, Endpoint, Error, MemberInfo, NodeRole, Response};
 use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_raft::api::SILENCE_MAX;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
@@ -17,6 +18,8 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 /// The response timeout of a status query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) const NO_RESPONSE: &str = "no node responded";
 
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
@@ -96,6 +99,47 @@ pub(super) fn best(views: &[View]) -> Option<&ClusterInfo> {
     leader.or_else(|| known(views).max_by_key(|info| info.applied_index))
 }
 
+/// Returns the leader that the node of `own` follows. A node that its peers refuse, or that cannot
+/// respond to them, may still report its last leader, so the other responses must confirm it.
+pub(super) fn followed(views: &[View], own: &ClusterInfo) -> Option<u64> {
+    let is_cut_off = of_leader(views).is_some_and(|Response { value: leader, .. }| {
+        let member = leader.members.iter().find(|member| member.id == own.id);
+        match member.and_then(|member| member.silence_ms) {
+            Some(ms) => own.id != leader.id && Duration::from_millis(ms) >= SILENCE_MAX,
+            None => own.term < leader.term,
+        }
+    });
+    // A node with a stalled disk may still get heartbeats, but cannot append entries.
+    let is_up = !is_cut_off && !own.disk_stalled && !is_refused(views, own);
+    own.leader.filter(|_| is_up)
+}
+
+/// Returns `true` if `own` is from release 0.1.0, which reports no cluster id, and the cluster
+/// version has been raised.
+fn is_refused(views: &[View], own: &ClusterInfo) -> bool {
+    own.cluster_id.is_empty() && known(views).any(|info| info.level > own.level.max(1))
+}
+
+/// Describes each node whose release is too old for the cluster version.
+pub(crate) fn refused(views: &[View]) -> Vec<String> {
+    let ids = known(views).filter(|own| is_refused(views, own));
+    let ids: BTreeSet<_> = ids.map(|own| own.id).collect();
+    let message = |id| {
+        let node = label(views, id);
+        format!("the other nodes refuse {node}: its release is too old for the cluster version")
+    };
+    ids.into_iter().map(message).collect()
+}
+
+/// Returns `member` as it describes itself, if it has responded. The record of the other nodes is
+/// out of date if it was restarted with another binary, and has not connected since.
+pub(crate) fn self_report<'a>(views: &'a [View], member: &'a MemberInfo) -> &'a MemberInfo {
+    let own = known(views).filter(|info| info.id == member.id);
+    let mut reports = own.flat_map(|info| &info.members);
+    let report = reports.find(|report| report.id == member.id && !report.version.is_empty());
+    report.unwrap_or(member)
+}
+
 /// Returns the name and the id of a node for a message.
 pub(crate) fn label(views: &[View], id: u64) -> String {
     best(views).map_or_else(|| format!("node {id}"), |info| info.label_of(id))
@@ -115,7 +159,7 @@ pub(super) fn why_no_leader(views: &[View]) -> String {
         return "the leader did not respond at the given URLs".to_owned();
     }
     match views.iter().find_map(problem) {
-        Some(problem) if known(views).next().is_none() => format!("no node responded: {problem}"),
+        Some(problem) if known(views).next().is_none() => format!("{NO_RESPONSE}: {problem}"),
         _ => "the cluster has no leader".to_owned(),
     }
 }

@@ -25,10 +25,8 @@ pub(super) enum Goal<'a> {
     Added(&'a [String]),
     /// These names are not admitted, and their members have left.
     Removed(&'a [String]),
-    /// All members support the same cluster version.
-    SameRelease,
-    /// The cluster version is the highest that all members support.
-    Upgraded,
+    /// The cluster version is at least this one.
+    Upgraded(u8),
 }
 
 /// Polls until the cluster reaches `goal`, printing progress on stderr, and returns the cluster
@@ -42,6 +40,8 @@ pub(super) async fn wait(
     poll((client, true), timeout, check).await?.map_err(|why| {
         let hint = if why == UNKNOWN {
             LIST_ALL
+        } else if why.starts_with(views::NO_RESPONSE) {
+            "`evermind doctor` checks every node; if a bootstrap was interrupted, repeat it"
         } else {
             "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it"
         };
@@ -59,7 +59,7 @@ impl Goal<'_> {
         if let Some(why) = self.pending(info) {
             return Err(why);
         }
-        if matches!(self, Self::SameRelease | Self::Upgraded) {
+        if matches!(self, Self::Upgraded(_)) {
             return Ok(info);
         }
         if info.joint {
@@ -116,15 +116,8 @@ impl Goal<'_> {
                     newest(name).and_then(|member| lacks(member.id, &WantedRole::Leaving));
                 Some(leaving.unwrap_or_else(|| format!("{name} is still admitted")))
             }
-            Self::SameRelease => {
-                let highest = info.members.iter().map(|member| member.level).max()?;
-                let old = info.members.iter().find(|member| member.level < highest)?;
-                Some(format!("{} still reports an older release", old.label()))
-            }
-            Self::Upgraded => {
-                let supported = info.members.iter().map(|member| member.level).min()?;
-                (info.level < supported)
-                    .then(|| format!("the cluster version is still {}", info.level))
+            Self::Upgraded(level) => {
+                (info.level < level).then(|| format!("the cluster version is still {}", info.level))
             }
         }
     }
@@ -132,8 +125,8 @@ impl Goal<'_> {
 
 /// Returns `true` if a node has responded to this command or to the leader since `began`. An
 /// earlier response proves nothing: the node may have been stopped just before the command.
-fn is_up(id: u64, views: &[View], began: Moment) -> bool {
-    views::known(views).any(|info| info.id == id && info.leader.is_some() && !info.disk_stalled)
+pub(super) fn is_up(id: u64, views: &[View], began: Moment) -> bool {
+    views::known(views).any(|info| info.id == id && views::followed(views, info).is_some())
         || views::of_leader(views).is_some_and(|leader| {
             let mut members = leader.value.members.iter();
             members.any(|member| member.id == id && follows(member, leader.sent.since(began)))
@@ -172,21 +165,6 @@ mod tests {
     use evermind_client::{NodeRole, Response};
 
     use super::*;
-
-    #[test]
-    fn an_upgrade_waits_for_the_report_of_a_restarted_member() {
-        let of = |levels: [u8; 2]| ClusterInfo {
-            members: (levels.into_iter())
-                .map(|level| MemberInfo {
-                    level,
-                    ..MemberInfo::default()
-                })
-                .collect(),
-            ..ClusterInfo::default()
-        };
-        assert!(Goal::SameRelease.pending(&of([2, 1])).is_some());
-        assert!(Goal::SameRelease.pending(&of([2, 2])).is_none());
-    }
 
     /// The view of leader 1, one second after `began`. Node 2 is a voter, node 3 a learner.
     fn leader(began: Moment, silences_ms: [u64; 2]) -> [View; 1] {
@@ -273,6 +251,6 @@ mod tests {
         assert!(!is_done(2, &WantedRole::Learner, None) && !is_done(2, &WantedRole::Leaving, None));
         assert!(!is_done(3, &WantedRole::Voter, None) && !is_done(9, &WantedRole::Voter, None));
         assert!(!is_done(2, &WantedRole::Voter, Some(1)));
-        assert!(Goal::Upgraded.check(&views, began).is_err());
+        assert!(Goal::Upgraded(2).check(&views, began).is_err());
     }
 }

@@ -89,9 +89,13 @@ pub(crate) enum Command {
     /// Finalise a rolling upgrade by raising the cluster version
     ///
     /// Run this once every node runs the new binary. It enables the new version's features; older
-    /// binaries can no longer be started afterwards.
+    /// binaries can no longer be started afterwards. Changes nothing, and exits with code 69, while
+    /// a member is down or runs an older release.
     #[command(verbatim_doc_comment)]
     Upgrade {
+        /// Proceed even if a member is down; it can return only with the new binary
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         common: Common,
     },
@@ -109,7 +113,7 @@ impl Command {
     pub(super) fn common(&self) -> &Common {
         match self {
             Self::TransferLeader { common, .. }
-            | Self::Upgrade { common }
+            | Self::Upgrade { common, .. }
             | Self::Wait { common, .. } => common,
             Self::Add { change, .. }
             | Self::Remove { change, .. }

@@ -3,6 +3,7 @@
 //! `EVERMIND_PREVIOUS` is the earlier binary, and `EVERMIND_CLIENTS` the number of background
 //! clients. `cargo xtask upgrade [--from COMMIT]` builds both binaries and runs this test.
 
+mod operator;
 mod workload;
 
 use std::process::Command;
@@ -30,6 +31,7 @@ fn main() {
     snapshots();
     if has_new_version {
         automatic_cluster_version();
+        operator::mistakes();
     }
     println!("each request was retried at old and new nodes, with an Idempotency-Key and numbered");
 }
