@@ -57,6 +57,11 @@ fn adopt_seeds(old_binary: impl Fn() -> Command, has_tls: bool) {
             cluster.succeeds("cluster bootstrap --json").json()["created"],
             false
         );
+        // A bootstrap after the loss of all disks needs the members.
+        let context = fs::read_to_string(cluster.dir().join("contexts.toml")).unwrap();
+        for id in NODES {
+            assert!(context.contains(&cluster.peer_address(id).to_string()));
+        }
         await_healthy(&cluster, &NODES);
         load.await_cycles();
 

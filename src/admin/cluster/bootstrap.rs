@@ -6,6 +6,7 @@
 //! 2. Record its id.
 //! 3. Add the first API key. So no client holds a lock in a new cluster that is not recorded.
 //! 4. After a restore, which starts with one voter, wait until the other members vote.
+//! 5. Record the voters in a context that has none, for a bootstrap after the loss of all disks.
 
 mod creation;
 mod first_key;
@@ -105,6 +106,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         let left = Duration::from_secs(left.as_secs());
         cluster = runtime.block_on(wait(&observer, left, Goal::Added(&names)))?;
     }
+    record.add_members(&cluster)?;
     args.report(&cluster, identity, origin)
 }
 

@@ -137,7 +137,7 @@ impl<'a> Creation<'a> {
         std::mem::replace(&mut self.plan.permission, Ok(()))?;
         if members.is_empty() {
             return Err(Failure::usage("no initial members given")
-                .hint("list them: evermind cluster bootstrap HOST..."));
+                .hint("add the nodes' hosts to this command: evermind cluster bootstrap HOST..."));
         }
         if let (Some(path), None) = (self.plan.backup, &self.backup) {
             self.backup = Some(read_backup(path)?);

@@ -1,6 +1,8 @@
 //! The record of a cluster's id, which outlives the disks of its nodes.
 
-use evermind_client::ClusterIdentity;
+use std::collections::BTreeSet;
+
+use evermind_client::{ClusterIdentity, ClusterInfo, WantedRole};
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_process::say;
 
@@ -40,6 +42,26 @@ impl<'a> Record<'a> {
             })
         };
         text.map(parse).transpose()
+    }
+
+    /// Saves the voters of `cluster` as the initial members of a context that has none, as after
+    /// `evermind context add`. Saves nothing while a voter's address is unknown.
+    pub(super) fn add_members(&self, cluster: &ClusterInfo) -> Result<(), Failure> {
+        let Self::Context(name, context) = self else {
+            return Ok(());
+        };
+        let mut pending = cluster.pending_names.iter();
+        if !context.nodes.is_empty() || pending.any(|name| name.wanted == WantedRole::Voter) {
+            return Ok(());
+        }
+        let voters = cluster.members.iter();
+        let voters = voters.filter(|member| member.wanted == WantedRole::Voter);
+        // A node and its replacement may have the same address.
+        let peers: BTreeSet<_> = voters.map(|member| member.peer.clone()).collect();
+        Contexts::update(|all| {
+            all.get_mut(name)?.nodes = peers.into_iter().collect();
+            Ok(())
+        })
     }
 
     /// Replaces the `recorded` cluster with the `running` cluster. Fails if that is an older one.
