@@ -7,7 +7,7 @@ use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::access::{Access, AuditFile, MetricsAccess};
 use crate::admission::batch_pool::BatchPool;
@@ -46,6 +46,8 @@ pub(crate) struct AppState<B> {
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
+    /// Has a receiver for each batch whose acquires keep their queue positions after its response.
+    pub(crate) queued_batches: watch::Sender<()>,
     /// Allows one backup at a time, because a backup may copy the whole lock table.
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) http_metrics: Arc<HttpMetrics>,
@@ -109,6 +111,7 @@ impl<B: Backend> AppState<B> {
             time_shares: TimeShares::new(),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),
+            queued_batches: watch::Sender::new(()),
             backups: Arc::new(Semaphore::new(1)),
             limits,
         }

@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::{Request, Response};
+use tokio::sync::watch;
 
 use super::locks::{acquire, extend, release};
 use crate::backend::Backend;
@@ -34,6 +35,8 @@ pub(crate) trait LockRoutes: Send + Sync {
     fn end_waits(&self);
 
     fn end_streams(&self);
+
+    fn queued_batches(&self) -> &watch::Sender<()>;
 }
 
 impl<B: Backend> LockRoutes for AppState<B> {
@@ -66,5 +69,9 @@ impl<B: Backend> LockRoutes for AppState<B> {
 
     fn end_streams(&self) {
         self.streams_end.reach();
+    }
+
+    fn queued_batches(&self) -> &watch::Sender<()> {
+        &self.queued_batches
     }
 }

@@ -96,6 +96,11 @@ impl App {
         self.locks.end_streams();
     }
 
+    /// Resolves when no acquire of an answered batch is kept in its queue any more.
+    pub(crate) async fn queued_batches_ended(&self) {
+        self.locks.queued_batches().closed().await;
+    }
+
     pub(crate) fn limits(&self) -> &Arc<Limits> {
         &self.limits
     }

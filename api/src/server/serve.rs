@@ -71,7 +71,7 @@ enum Stage {
 /// If a connection closes while a request is in flight, the client cannot tell whether the request
 /// was executed. Each connection may therefore send one more request, whose response has
 /// `Connection: close`. Acquires that are still waiting at the timeout get 503, and can resume on
-/// another node with the same uuid.
+/// another node with the same uuid. A batch counts as open while its acquires stay queued.
 pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Output = ()>) {
     let limits = Arc::clone(app.limits());
     let slots = Arc::new(Slots::new(limits.connections_max));
@@ -92,15 +92,19 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
     .await;
     drop((listener, stages));
     let left_by = drained_by.min(Instant::now() + limits.last_request_timeout);
-    if timeout_at(left_by, stage.closed()).await.is_ok() {
+    let drained = || async {
+        stage.closed().await;
+        app.queued_batches_ended().await;
+    };
+    if timeout_at(left_by, drained()).await.is_ok() {
         return;
     }
     let _ = stage.send(Stage::Draining);
-    if timeout_at(drained_by, stage.closed()).await.is_ok() {
+    if timeout_at(drained_by, drained()).await.is_ok() {
         return;
     }
     app.end_waits();
-    if timeout(LAST_WRITES_TIMEOUT, stage.closed()).await.is_err() {
+    if timeout(LAST_WRITES_TIMEOUT, drained()).await.is_err() {
         tracing::warn!(
             open = stage.receiver_count(),
             "closing connections whose requests did not finish in time"

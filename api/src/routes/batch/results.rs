@@ -10,6 +10,7 @@ use evermind_lock::mutant;
 use evermind_protocol::{BatchOp, BatchResult, Code, Extended, Released, STATUS_QUEUED, Session};
 use http::Response;
 use serde::Serialize;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::admission::batch_pool::Reservation;
@@ -145,7 +146,8 @@ impl<'a, B: Backend> Results<'a, B> {
         let (granted, queued) = (take(&mut self.granted), take(&mut self.queued));
         let queued = (!queued.is_empty()).then(|| {
             let reservation = reservation.split_off_acquires(queued.len());
-            keep_queued(Arc::clone(self.state), queued, reservation)
+            let kept = (queued, reservation, self.state.queued_batches.subscribe());
+            keep_queued(Arc::clone(self.state), kept)
         });
         let delivered = move || {
             mutant!(WrittenBatchReleased: let granted = Vec::new());
@@ -174,15 +176,14 @@ impl<B: Backend> Drop for Results<'_, B> {
     }
 }
 
-/// Cancels `queued` after [`QUEUED_KEPT`], or when the shutdown begins: the node must still be able
-/// to release their grants.
+/// Cancels the queued acquires after [`QUEUED_KEPT`], or when a shutdown ends all waits. The
+/// receiver delays the shutdown until then: the node must still be able to release their grants.
 async fn keep_queued<B: Backend>(
     state: Arc<AppState<B>>,
-    queued: Vec<B::Pending>,
-    reservation: Reservation,
+    kept: (Vec<B::Pending>, Reservation, watch::Receiver<()>),
 ) {
-    let _ = timeout(QUEUED_KEPT, state.streams_end.wait()).await;
-    drop((queued, reservation));
+    let _ = timeout(QUEUED_KEPT, state.waits_end.wait()).await;
+    drop(kept);
 }
 
 /// Returns the type of an operation for its error response, and for the metrics.

@@ -271,11 +271,13 @@ async fn unusual_bodies_pass_the_checks_of_the_fuzz_target() {
 }
 
 #[tokio::test]
-async fn queued_acquires_are_cancelled_before_the_server_has_stopped() {
+async fn a_shutdown_keeps_queued_acquires_for_their_second_and_then_cancels_them() {
     let mut server = Server::start(Answer::Outcome(Outcome::Queued)).await;
     let fake = server.fake.clone();
+    let sent = Instant::now();
     batch(&server, &[acquire("a")]).await;
     server.begin_shutdown();
     server.ended().await;
+    assert!(sent.elapsed() >= Duration::from_secs(1));
     assert_eq!(fake.ends().abandoned, 1);
 }
