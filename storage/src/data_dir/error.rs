@@ -121,6 +121,12 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
+    /// Returns `true` if a file could not be opened because the process or the system has reached
+    /// its limit on open files. The operation may succeed later.
+    pub fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if crate::disk::is_out_of_descriptors(source))
+    }
+
     /// Returns a suggested fix for the operator, if there is one.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {

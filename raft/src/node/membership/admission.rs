@@ -66,6 +66,8 @@ impl Admission for PeerAdmission {
             }
             match self.histories.meet(peer.node, &peer.history).await {
                 Ok(met) => met,
+                // The peer connects again, which repeats the write.
+                Err(error) if error.is_out_of_descriptors() => Err(PeerRejection::NotRecorded),
                 Err(error) => {
                     let reason = StopReason::DataDir(Arc::new(error));
                     self.state.shutdown.request(reason);

@@ -7,6 +7,7 @@ use evermind_storage::types::LogId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::log_throttle::LogThrottle;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
@@ -25,6 +26,7 @@ pub(crate) async fn run(
     histories: Arc<HistoryStore>,
     mut synced: watch::Receiver<Option<LogId>>,
 ) {
+    static DELAYED: LogThrottle = LogThrottle::new();
     loop {
         tokio::select! {
             changed = synced.changed() => {
@@ -41,9 +43,19 @@ pub(crate) async fn run(
         if let Some(applied) = applied.filter(|applied| on_disk >= Some(*applied)) {
             peers.tell_synced(applied.into());
         }
-        if let Err(error) = histories.save().await {
-            state.shutdown.request(StopReason::DataDir(Arc::new(error)));
-            return;
+        match histories.save().await {
+            Ok(()) => {}
+            // The disk is intact and the file is replaced atomically, so a retry is safe.
+            Err(error) if error.is_out_of_descriptors() => {
+                if let Some(times) = DELAYED.due(()) {
+                    tracing::warn!(%error, times, "too many open files to save the disk history");
+                }
+                histories.news.notify_one();
+            }
+            Err(error) => {
+                state.shutdown.request(StopReason::DataDir(Arc::new(error)));
+                return;
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::{Scan, TableEngine, TableError, TableStore, WriteBatch};
+use crate::disk::is_out_of_descriptors;
 
 /// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
 const CACHE_BYTES: u64 = 2 << 20;
@@ -38,6 +39,14 @@ impl SledTable {
     /// the page cache. The kernel would later write hundreds of MB at once, and the syncs of the
     /// Raft log would wait behind them.
     fn sync_blobs(&mut self) -> io::Result<()> {
+        match self.try_sync_blobs() {
+            // A checkpoint need not be durable, so this is no reason to stop the node.
+            Err(error) if is_out_of_descriptors(&error) => Ok(()),
+            result => result,
+        }
+    }
+
+    fn try_sync_blobs(&mut self) -> io::Result<()> {
         let synced_before = self.synced_blob;
         for entry in std::fs::read_dir(self.dir.join("blobs"))? {
             let entry = entry?;
