@@ -65,7 +65,10 @@ fn edges() -> Value {
 
 /// Adds a read at the end of the log, which names this cycle or none.
 fn named(mut scenario: Scenario, cycle: Option<Value>) -> Scenario {
-    let deadlocks: Vec<Value> = cycle.iter().map(|one| json!({ "cycle": one })).collect();
+    let deadlocks: Vec<Value> = cycle
+        .into_iter()
+        .map(|one| json!({ "cycle": one }))
+        .collect();
     let last = scenario.next() - 1;
     scenario.history.inspections.push(Inspection {
         route: Route::Deadlocks,

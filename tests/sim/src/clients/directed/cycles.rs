@@ -26,15 +26,15 @@ pub(super) const KEYS: [&str; 5] = [
 pub(super) async fn work(caller: Caller) {
     let rng = &caller.rng;
     for round in (0..u64::MAX).take_while(|_| !caller.clients.is_over()) {
-        let mut ring = KEYS.to_vec();
+        let mut keys = KEYS.to_vec();
         let size = rng.pick(&[2, 2, 3]);
-        while ring.len() > size {
-            let key = rng.pick(&ring);
-            ring.retain(|other| *other != key);
+        while keys.len() > size {
+            let key = rng.pick(&keys);
+            keys.retain(|other| *other != key);
         }
         let mut parties = JoinSet::new();
         for number in 0..size + rng.pick(&[0, 0, 1]) {
-            let (first, mut second) = (ring[number % size], ring[(number + 1) % size]);
+            let (first, mut second) = (keys[number % size], keys[(number + 1) % size]);
             if rng.chance(100) {
                 second = rng.pick(&KEYS);
             }
