@@ -16,6 +16,7 @@ use super::{locking, renewal};
 use crate::client::Client;
 use crate::clock::{Moment, deadline};
 use crate::error::{Error, Loss};
+use crate::response::Response;
 
 const CLOSED: &str = "it was closed";
 
@@ -41,6 +42,13 @@ struct Task {
     closed: JoinHandle<Result<bool, Error>>,
 }
 
+/// Only the opener of a session closes it.
+#[derive(Clone, Copy)]
+enum Role {
+    Opener,
+    Guest,
+}
+
 impl Client {
     /// Opens a session, and keeps it alive until it is closed or dropped. Its locks expire `ttl`
     /// (1 s to 24 h) after the last keep-alive. `owner` is their default owner label.
@@ -50,6 +58,23 @@ impl Client {
     /// [`Code::LimitReached`] if the identity has too many sessions.
     pub async fn session(&self, ttl: Duration, owner: Option<&str>) -> Result<Session, Error> {
         let opened = self.open_session(ttl, owner).await?;
+        Ok(self.keep_alive(opened, ttl, Role::Opener))
+    }
+
+    /// Joins the session `id` that another process opened, and keeps it alive until the returned
+    /// value is closed or dropped. That does not close the session: a lock stays held until its
+    /// guard releases it, or the session ends.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::SessionNotFound`] if the session has expired or was closed.
+    pub async fn join_session(&self, id: &str) -> Result<Session, Error> {
+        let kept = self.keep_session(id).await?;
+        let ttl = Duration::from_millis(kept.value.expires_in_ms);
+        Ok(self.keep_alive(kept, ttl, Role::Guest))
+    }
+
+    fn keep_alive(&self, opened: Response<SessionResponse>, ttl: Duration, role: Role) -> Session {
         let lease = Lease::new(None, opened.deadline());
         let id = opened.value.id.clone();
         let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self, ttl), opened.value);
@@ -69,18 +94,21 @@ impl Client {
                     () = client.until_closed() => lease.give_up(CLIENT_CLOSED),
                     () = upkeep => {}
                 }
-                let outcome = client.briefly(client.close_session(&id)).await;
+                let outcome = match role {
+                    Role::Opener => client.briefly(client.close_session(&id)).await,
+                    Role::Guest => Ok(false),
+                };
                 drop(pending);
                 outcome
             }
         });
-        Ok(Session {
+        Session {
             client: self.clone(),
             id,
             lease,
             reports,
             task: Mutex::new(Some(Task { open, closed })),
-        })
+        }
     }
 }
 
@@ -170,7 +198,8 @@ impl Session {
     }
 
     /// Closes the session, which releases its locks. Succeeds if the session has already ended.
-    /// A second call returns at once.
+    /// A second call returns at once. For a [joined](Client::join_session) session, this only stops
+    /// the keep-alives.
     ///
     /// # Errors
     ///
