@@ -25,19 +25,20 @@ pub(super) mod watchdog;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment};
+use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use humantime::parse_duration;
 
-use self::held::Held;
+use self::held::{Begun, Held};
 use self::job::Job;
 #[cfg(not(target_os = "linux"))]
 use self::unsupported as job;
 use super::{AcquireArgs, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::help;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 /// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
@@ -83,6 +84,12 @@ pub(super) struct Args {
     /// `lock run` still exits as soon as the command does
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     min_hold: Option<Duration>,
+    /// Hold the lock in this session instead of for a lease, for example "$EVERMIND_SESSION" inside
+    /// `session run`. The session is kept alive while `lock run` waits and the command runs, and is
+    /// not closed. If `lock run` is killed, the lock is held until the session ends
+    #[arg(long, value_name = "ID", verbatim_doc_comment)]
+    #[arg(conflicts_with_all = ["lease", "adopt", "min_hold"])]
+    session: Option<String>,
     /// Store the command line in the lock's metadata, where other clients can see it
     #[arg(long, conflicts_with = "metadata")]
     describe: bool,
@@ -107,6 +114,7 @@ impl Args {
             command,
             adopt: false,
             min_hold: None,
+            session: None,
             describe: false,
             pass_api_key: false,
             connection,
@@ -144,26 +152,36 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     let client = args.connection.client()?;
     let begin = async {
-        let guard = acquire(args, &client, &request).await?;
+        let session = match &args.session {
+            Some(id) => {
+                // Without --owner, the lock inherits the session's owner.
+                request.owner.clone_from(&args.lock.owner);
+                Some(progress::wait_for(&client, NO_RESPONSE_YET, client.join_session(id)).await?)
+            }
+            None => None,
+        };
+        // A lock of a session ends at its --max-hold, even if that is shorter than the time to live.
+        let length = session.as_ref().map_or(lease, |session| {
+            let ttl_ms = session.last_response().expires_in_ms;
+            Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
+        });
+        let guard = acquire(args, &client, session.as_ref(), &request).await?;
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
             ("EVERMIND_FENCING_TOKEN", guard.fencing_token().to_string()),
             ("EVERMIND_FENCE_FROM", guard.fence_from().to_string()),
         ];
-        let closed_until = Moment::now().plus(min_hold);
-        Ok((
-            Held::Lock {
-                guard,
-                closed_until,
-            },
-            set,
-        ))
+        let held = Held::Lock {
+            guard,
+            closed_until: Moment::now().plus(min_hold),
+            session,
+        };
+        Ok(Begun { held, length, set })
     };
     let job = Job {
         command: &args.command,
         unset: if args.pass_api_key { &[] } else { CREDENTIALS },
-        length: lease,
     };
     job.run(&client, Box::pin(begin)).await
 }
@@ -171,8 +189,13 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
 async fn acquire(
     args: &Args,
     client: &Client,
+    session: Option<&Session>,
     request: &AcquireRequest,
 ) -> Result<LockGuard, Error> {
+    if let Some(session) = session {
+        return waiting::acquire(client, request, async |request| session.lock(request).await)
+            .await;
+    }
     if args.adopt {
         return waiting::acquire(client, request, async |request| client.adopt(request).await)
             .await;

@@ -132,7 +132,7 @@ impl<'a> Guard<'a> {
             Event::Started(pid) => self.command = Some(Pid::from_raw(pid)),
             Event::Stopped(signal) => self.stop_with_command(signal),
             Event::Terminating if self.outcome.lost.is_none() => {
-                let why = match self.held.lease().last_error() {
+                let why = match self.held.renewal_error() {
                     _ if self.was_stopped => STOPPED.to_owned(),
                     error => error.unwrap_or_else(|| NO_RESPONSE.to_owned()),
                 };

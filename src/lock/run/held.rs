@@ -15,11 +15,22 @@ pub(super) enum Released {
     Unknown(String),
 }
 
+/// The result of the acquire, or of opening the session.
+pub(super) struct Begun {
+    pub(super) held: Held,
+    /// The length of the lease, or the time to live of the session.
+    pub(super) length: Duration,
+    /// The environment variables to set for the command.
+    pub(super) set: Vec<(&'static str, String)>,
+}
+
 pub(super) enum Held {
     Lock {
         guard: LockGuard,
         /// The time until which the lock stays closed after its release.
         closed_until: Moment,
+        /// The joined session that holds the lock, or `None` if the lock has its own lease.
+        session: Option<Session>,
     },
     Session(Session, Box<Client>),
 }
@@ -40,10 +51,32 @@ impl Held {
         }
     }
 
+    /// Returns the event that ends this if it is not released.
+    pub(super) fn end(&self) -> &'static str {
+        match self {
+            Self::Lock { session, .. } if session.is_some() => "its session ends",
+            _ => "its lease expires",
+        }
+    }
+
     pub(super) fn name(&self) -> String {
         match self {
             Self::Lock { guard, .. } => guard.keys().first().cloned().unwrap_or_default(),
             Self::Session(session, _) => session.last_response().name,
+        }
+    }
+
+    /// Returns the reason why the deadline has not moved, if it is known.
+    pub(super) fn renewal_error(&self) -> Option<String> {
+        match self {
+            Self::Lock {
+                guard,
+                session: Some(session),
+                ..
+            } if guard.deadline() < session.lease().deadline() => {
+                Some("it has reached its --max-hold".to_owned())
+            }
+            _ => self.lease().last_error(),
         }
     }
 
@@ -63,6 +96,7 @@ impl Held {
             Self::Lock {
                 guard,
                 closed_until,
+                ..
             } if has_run => (None, guard.release_after(closed_until.left()).await),
             Self::Lock { guard, .. } => (None, guard.release().await),
             Self::Session(session, client) => {

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use evermind_client::{Client, Error, Moment};
 use evermind_process::exit::{self, Failure};
@@ -10,22 +9,17 @@ use evermind_process::say;
 use nix::sys::signal::Signal;
 
 use super::guard::{Exit, Guard, RunOutcome};
-use super::held::{Held, Released};
+use super::held::{Begun, Held, Released};
 use super::schedule;
 use super::signals::{self, Signals};
 use super::watchdog::Watchdog;
 use crate::cli::client_error::to_failure;
-
-/// Environment variables and their values.
-pub(super) type Variables = Vec<(&'static str, String)>;
 
 /// A command to run under a lock or a session.
 pub(super) struct Job<'a> {
     pub(super) command: &'a [OsString],
     /// The environment variables that the command does not inherit.
     pub(super) unset: &'a [&'a str],
-    /// The length of the lease, or the time to live of the session.
-    pub(super) length: Duration,
 }
 
 impl Job<'_> {
@@ -34,7 +28,7 @@ impl Job<'_> {
     pub(super) async fn run(
         &self,
         client: &Client,
-        begin: impl Future<Output = Result<(Held, Variables), Error>>,
+        begin: impl Future<Output = Result<Begun, Error>>,
     ) -> Result<ExitCode, Failure> {
         let mut signals = Signals::new()
             .map_err(|error| Failure::new(format!("cannot listen for signals: {error}")))?;
@@ -46,28 +40,24 @@ impl Job<'_> {
             // Waits for the release of an acquire that may have been granted.
             client.close().await;
         }
-        let (held, set) = match started {
+        let begun = match started {
             Ok(outcome) => outcome.map_err(to_failure)?,
             Err(signal) => return Ok(signals::die_of(signal)),
         };
-        match self.supervise(&held, &set, &mut signals).await {
-            Ok(outcome) => conclude(held, outcome).await,
+        match self.supervise(&begun, &mut signals).await {
+            Ok(outcome) => conclude(begun.held, outcome).await,
             Err(failure) => {
-                held.release(false).await;
+                begun.held.release(false).await;
                 Err(failure)
             }
         }
     }
 
     /// Runs the command until it exits or the lease is lost.
-    async fn supervise(
-        &self,
-        held: &Held,
-        set: &Variables,
-        signals: &mut Signals,
-    ) -> Result<RunOutcome, Failure> {
+    async fn supervise(&self, begun: &Begun, signals: &mut Signals) -> Result<RunOutcome, Failure> {
+        let (held, length, set) = (&begun.held, begun.length, &begun.set);
         let deadline = held.lease().deadline();
-        let schedule = schedule::before(deadline, self.length);
+        let schedule = schedule::before(deadline, length);
         let blocked = signals.blocked_before();
         let watchdog =
             Watchdog::start(self.command, set, self.unset, blocked, schedule).map_err(|error| {
@@ -75,7 +65,7 @@ impl Job<'_> {
                     .code(exit::NOT_STARTED)
                     .hint("check the limits on processes and open files")
             })?;
-        let guard = Guard::new(held, deadline, self.length, signals, watchdog);
+        let guard = Guard::new(held, deadline, length, signals, watchdog);
         guard.run().await
     }
 }
@@ -94,7 +84,7 @@ async fn fatal_signal(signals: &mut Signals) -> Signal {
 
 /// Releases the lock or the session, then exits with the command's status, or fails after a loss.
 async fn conclude(held: Held, outcome: RunOutcome) -> Result<ExitCode, Failure> {
-    let (noun, name) = (held.noun(), held.name());
+    let (noun, name, end) = (held.noun(), held.name(), held.end());
     let in_time = outcome.held_until.is_some_and(|end| Moment::now() < end);
     // The release comes first, because writing to stderr may block.
     let released = held.release(true).await;
@@ -107,7 +97,7 @@ async fn conclude(held: Held, outcome: RunOutcome) -> Result<ExitCode, Failure> 
         }
         (None, Released::Unknown(why)) => {
             say!("warning: the {noun} {name:?} was not released: {why}");
-            say!("hint: the {noun} ends when its lease expires");
+            say!("hint: the {noun} ends when {end}");
             None
         }
     };

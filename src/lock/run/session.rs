@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use evermind_process::exit::Failure;
 
-use super::held::Held;
+use super::held::{Begun, Held};
 use super::job::Job;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -34,12 +34,15 @@ pub(crate) async fn run(
         let opening = client.session(ttl, owner);
         let session = progress::wait_for(&client, NO_RESPONSE_YET, opening).await?;
         set.push(("EVERMIND_SESSION", session.id().to_owned()));
-        Ok((Held::Session(session, Box::new(client.clone())), set))
+        Ok(Begun {
+            held: Held::Session(session, Box::new(client.clone())),
+            length: ttl,
+            set,
+        })
     };
     let job = Job {
         command,
         unset: UNSET,
-        length: ttl,
     };
     job.run(&client, open).await
 }

@@ -4,7 +4,6 @@
 use std::ffi::OsString;
 use std::future::{Ready, ready};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use evermind_client::{Client, Error};
 use evermind_process::exit::{self, Failure};
@@ -14,7 +13,6 @@ use evermind_process::exit::{self, Failure};
 pub(super) struct Job<'a> {
     pub(super) command: &'a [OsString],
     pub(super) unset: &'a [&'a str],
-    pub(super) length: Duration,
 }
 
 impl Job<'_> {
