@@ -169,7 +169,7 @@ impl Error {
     }
 
     /// Returns `true` if a node has decided the call, so that it cannot take effect later.
-    pub(crate) fn is_definite(&self) -> bool {
+    pub fn is_definite(&self) -> bool {
         !self.is_temporary() && matches!(self, Error::Refused(problem) if problem.is_from_node())
     }
 

@@ -17,6 +17,13 @@ pub(in crate::client) struct Holder {
     release: Option<Release>,
 }
 
+/// The session of a lock.
+pub(in crate::client) struct InSession {
+    pub(super) lease: Lease,
+    /// Makes [`Session::released`](super::Session::released) wait for the release.
+    pub(super) _pending: watch::Receiver<()>,
+}
+
 struct Release {
     client: Client,
     /// One key is enough to release a multi-key lock.
@@ -24,14 +31,18 @@ struct Release {
     uuid: String,
     after: Duration,
     /// The lock of a session does not expire, so its release is repeated while the session lasts.
-    session: Option<Lease>,
+    session: Option<InSession>,
     /// Makes [`Client::close`] wait for the release.
     _pending: watch::Receiver<bool>,
 }
 
 impl Holder {
     /// Creates the holder of `request`, which must have a uuid.
-    pub(super) fn new(client: &Client, request: &AcquireRequest, session: Option<Lease>) -> Self {
+    pub(super) fn new(
+        client: &Client,
+        request: &AcquireRequest,
+        session: Option<InSession>,
+    ) -> Self {
         let release = Release {
             client: client.for_cleanup(),
             key: request.all_keys().first().cloned().unwrap_or_default(),
@@ -50,7 +61,7 @@ impl Holder {
     pub(in crate::client) async fn acquire(
         client: &Client,
         request: &AcquireRequest,
-        session: Option<Lease>,
+        session: Option<InSession>,
     ) -> Result<(Self, Response<Grant>), Error> {
         if *client.closed.borrow() {
             return Err(Error::Closed);
@@ -124,7 +135,7 @@ impl Release {
 
     fn must_repeat(&self, outcome: &Result<(), Error>) -> bool {
         is_unconfirmed(outcome)
-            && (self.session.as_ref()).is_some_and(|session| session.loss().is_none())
+            && (self.session.as_ref()).is_some_and(|session| session.lease.loss().is_none())
     }
 }
 

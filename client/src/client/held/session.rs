@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::guard::{CLIENT_CLOSED, HeldLock, LockGuard, Uuid};
-use super::holder::Holder;
+use super::holder::{Holder, InSession};
 use super::keep_alive::{KeepAlive, Report};
 use super::lease::Lease;
 use super::{locking, renewal};
@@ -32,6 +32,8 @@ pub struct Session {
     id: String,
     lease: Lease,
     reports: watch::Receiver<Report>,
+    /// Has a receiver for each uuid that may hold a lock.
+    holders: watch::Sender<()>,
     task: Mutex<Option<Task>>,
 }
 
@@ -63,7 +65,7 @@ impl Client {
 
     /// Joins the session `id` that another process opened, and keeps it alive until the returned
     /// value is closed or dropped. That does not close the session: a lock stays held until its
-    /// guard releases it, or the session ends.
+    /// guard releases it, or the session ends. Wait for [`Session::released`] before dropping it.
     ///
     /// # Errors
     ///
@@ -107,6 +109,7 @@ impl Client {
             id,
             lease,
             reports,
+            holders: watch::Sender::new(()),
             task: Mutex::new(Some(Task { open, closed })),
         }
     }
@@ -149,7 +152,11 @@ impl Session {
         let mut request = locking::as_new_holder(&self.client, request.clone())?;
         (request.lease_ms, request.session) = (None, Some(self.id.clone()));
         let began = Moment::now();
-        let acquire = Holder::acquire(&self.client, &request, Some(self.lease.clone()));
+        let session = InSession {
+            lease: self.lease.clone(),
+            _pending: self.holders.subscribe(),
+        };
+        let acquire = Holder::acquire(&self.client, &request, Some(session));
         let (holder, grant) = tokio::select! {
             biased;
             loss = self.lost() => return Err(loss.into()),
@@ -195,6 +202,23 @@ impl Session {
         F: Future<Output = Result<T, E>>,
     {
         locking::run(&self.client, request, self.lock(request).await?, routine).await
+    }
+
+    /// Waits until the cluster has answered the release of every lock that was acquired through
+    /// this value, including acquires that were cancelled or whose outcome is unknown. Cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Lost`] if the session's deadline passes first. Another process may still keep the
+    /// session, and so its locks, alive.
+    pub async fn released(&self) -> Result<(), Error> {
+        tokio::select! {
+            () = self.holders.closed() => {}
+            _ = self.lost() => {}
+        }
+        // A release is not repeated after a loss. If the cluster reported it, the locks are free.
+        let loss = self.lease.loss().filter(|loss| loss.code.is_none());
+        loss.map_or(Ok(()), |loss| Err(loss.into()))
     }
 
     /// Closes the session, which releases its locks. Succeeds if the session has already ended.
