@@ -8,6 +8,7 @@ mod history;
 mod list;
 pub(crate) mod owner;
 pub(crate) mod run;
+pub(crate) mod session_id;
 mod share;
 pub(crate) mod show;
 pub(crate) mod waiting;
@@ -47,7 +48,7 @@ enum Command {
         lock: AcquireArgs,
         /// Hold the lock until this session ends, instead of for a lease; see `evermind session`
         #[arg(long, value_name = "ID", conflicts_with = "lease")]
-        #[arg(env = "EVERMIND_SESSION", hide_env_values = true)]
+        #[arg(env = "EVERMIND_SESSION", hide_env_values = true, value_parser = session_id::parse)]
         session: Option<String>,
         #[command(flatten)]
         common: ClientArgs,

@@ -21,7 +21,7 @@ use crate::cli::duration;
 use crate::cli::help;
 use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
-use crate::lock::{self, owner};
+use crate::lock::{self, owner, session_id};
 
 /// Manage sessions, which keep many locks alive with one keep-alive
 ///
@@ -42,8 +42,9 @@ pub(crate) struct Args {
 enum Command {
     /// Run a command while keeping a session alive
     ///
-    /// `evermind lock acquire` in the command adds a lock to the session. When the command exits,
-    /// the session is closed and its locks are released.
+    /// `evermind lock acquire` in the command adds a lock to the session, and
+    /// `evermind lock run --session "$EVERMIND_SESSION"` adds a lock for one step. When the command
+    /// exits, the session is closed and its locks are released.
     ///
     /// The command is supervised as by `evermind lock run`: it is terminated if the session cannot
     /// be kept alive, or if this process dies. It is also terminated if the session is closed, or a
@@ -71,7 +72,7 @@ enum Command {
     /// Close a session and release its locks
     Close {
         /// Session id, as printed by `session open`
-        #[arg(value_parser = parse_id)]
+        #[arg(value_parser = session_id::parse)]
         id: String,
         #[command(flatten)]
         common: ClientArgs,
@@ -96,13 +97,6 @@ impl Terms {
     fn owner(&self, pid: u32) -> Option<String> {
         self.owner.clone().or_else(|| owner::of(pid))
     }
-}
-
-fn parse_id(text: &str) -> Result<String, &'static str> {
-    if text.starts_with(sessions::NAME_PREFIX) {
-        return Err("expected a session id, not a name; `session break` closes a session by name");
-    }
-    Ok(text.to_owned())
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {

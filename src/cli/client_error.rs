@@ -135,7 +135,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         ),
         Code::Evicted => (
             NOT_ACQUIRED,
-            "an administrator evicted the request: ask why before you retry; `evermind audit` shows who it was",
+            "if the eviction broke a deadlock, release your other locks before you retry; `evermind audit` shows who evicted the request",
         ),
         Code::ForceReleased => (
             NOT_HELD,

@@ -8,7 +8,7 @@ Exit codes:
   2    invalid arguments
   3    the lock is not held, or not by this uuid; the session has expired or was closed
   69   no node is reachable, there is no leader, or the outcome is unknown
-  75   not acquired: still held by another client after the wait, or a limit was reached
+  75   not acquired: the wait timed out or was evicted, or a limit was reached
   76   run: the lock or session was lost while the command ran; the command was terminated
   77   the API key or its licence was rejected, or the licence's quota is used up
   126  run: the command cannot be executed

@@ -23,6 +23,7 @@ mod unsupported;
 pub(super) mod watchdog;
 
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session};
@@ -35,7 +36,7 @@ use self::held::{Begun, Held};
 use self::job::Job;
 #[cfg(not(target_os = "linux"))]
 use self::unsupported as job;
-use super::{AcquireArgs, waiting};
+use super::{AcquireArgs, session_id, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::help;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
@@ -86,8 +87,10 @@ pub(super) struct Args {
     min_hold: Option<Duration>,
     /// Hold the lock in this session instead of for a lease, for example "$EVERMIND_SESSION" inside
     /// `session run`. The session is kept alive while `lock run` waits and the command runs, and is
-    /// not closed. If `lock run` is killed, the lock is held until the session ends
-    #[arg(long, value_name = "ID", verbatim_doc_comment)]
+    /// not closed. Closing it frees the lock at once, and the command is terminated only after the
+    /// next keep-alive. If `lock run` is killed, the lock is held until the session ends. Without
+    /// this flag the lock has its own lease, even if EVERMIND_SESSION is set
+    #[arg(long, value_name = "ID", value_parser = session_id::parse, verbatim_doc_comment)]
     #[arg(conflicts_with_all = ["lease", "adopt", "min_hold"])]
     session: Option<String>,
     /// Store the command line in the lock's metadata, where other clients can see it
@@ -132,6 +135,12 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             ),
         );
     }
+    if (args.lock.share.max_hold).is_some_and(|max_hold| max_hold < LEASE_MIN) {
+        return Err(
+            Failure::usage("--max-hold must be at least 1s for this command")
+                .hint("the command is terminated shortly before --max-hold, so allow it more time"),
+        );
+    }
     let min_hold = args.min_hold.unwrap_or_default();
     if min_hold > lease {
         return Err(Failure::usage("--min-hold must not exceed --lease")
@@ -151,21 +160,24 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         );
     }
     let client = args.connection.client()?;
+    let joined = OnceLock::new();
     let begin = async {
         let session = match &args.session {
             Some(id) => {
                 // Without --owner, the lock inherits the session's owner.
                 request.owner.clone_from(&args.lock.owner);
-                Some(progress::wait_for(&client, NO_RESPONSE_YET, client.join_session(id)).await?)
+                let joining = client.join_session(id);
+                let session = progress::wait_for(&client, NO_RESPONSE_YET, joining).await?;
+                Some(joined.get_or_init(|| session))
             }
             None => None,
         };
         // A lock of a session ends at its --max-hold, even if that is shorter than the time to live.
-        let length = session.as_ref().map_or(lease, |session| {
+        let length = session.map_or(lease, |session| {
             let ttl_ms = session.last_response().expires_in_ms;
             Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
         });
-        let guard = acquire(args, &client, session.as_ref(), &request).await?;
+        let guard = acquire(args, &client, session, &request).await?;
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
@@ -175,13 +187,14 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         let held = Held::Lock {
             guard,
             closed_until: Moment::now().plus(min_hold),
-            session,
+            session: session.map(|session| session.lease().clone()),
         };
         Ok(Begun { held, length, set })
     };
     let job = Job {
         command: &args.command,
         unset: if args.pass_api_key { &[] } else { CREDENTIALS },
+        joined: &joined,
     };
     job.run(&client, Box::pin(begin)).await
 }

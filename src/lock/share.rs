@@ -7,9 +7,9 @@ use humantime::parse_duration;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
-    /// Acquire in shared (read) mode, alongside other shared holders. Without --max-hold, a shared
-    /// lock that has been held for 10 lease periods (at least 1m) cannot be extended while a writer
-    /// waits; `lock run` then stops its command
+    /// Acquire in shared (read) mode, alongside other shared holders. Without --max-hold or
+    /// --session, a shared lock that has been held for 10 lease periods (at least 1m) cannot be
+    /// extended while a writer waits; `lock run` then stops its command
     #[arg(long, conflicts_with_all = ["permits", "limit"])]
     pub(super) shared: bool,
     /// Use a semaphore with this many permits instead of a lock

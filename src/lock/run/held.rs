@@ -12,7 +12,7 @@ pub(super) enum Released {
     Yes,
     /// The cluster reports that the lock or the session had already ended.
     HadEnded(String),
-    Unknown(String),
+    Failed(Error),
 }
 
 /// The result of the acquire, or of opening the session.
@@ -29,8 +29,8 @@ pub(super) enum Held {
         guard: LockGuard,
         /// The time until which the lock stays closed after its release.
         closed_until: Moment,
-        /// The joined session that holds the lock, or `None` if the lock has its own lease.
-        session: Option<Session>,
+        /// The lease of the session that holds the lock, or `None` if the lock has its own lease.
+        session: Option<Lease>,
     },
     Session(Session, Box<Client>),
 }
@@ -51,14 +51,6 @@ impl Held {
         }
     }
 
-    /// Returns the event that ends this if it is not released.
-    pub(super) fn end(&self) -> &'static str {
-        match self {
-            Self::Lock { session, .. } if session.is_some() => "its session ends",
-            _ => "its lease expires",
-        }
-    }
-
     pub(super) fn name(&self) -> String {
         match self {
             Self::Lock { guard, .. } => guard.keys().first().cloned().unwrap_or_default(),
@@ -73,7 +65,7 @@ impl Held {
                 guard,
                 session: Some(session),
                 ..
-            } if guard.deadline() < session.lease().deadline() => {
+            } if guard.deadline() < session.deadline() => {
                 Some("it has reached its --max-hold".to_owned())
             }
             _ => self.lease().last_error(),
@@ -109,7 +101,7 @@ impl Held {
                 Released::HadEnded(loss.reason)
             }
             (None, Ok(()) | Err(Error::Lost(_))) => Released::Yes,
-            (None, Err(error)) => Released::Unknown(error.to_string()),
+            (None, Err(error)) => Released::Failed(error),
         }
     }
 }

@@ -2,24 +2,33 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::time::Duration;
 
-use evermind_client::{Client, Error, Moment};
+use evermind_client::{Client, Error, Moment, Session};
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 use nix::sys::signal::Signal;
 
 use super::guard::{Exit, Guard, RunOutcome};
-use super::held::{Begun, Held, Released};
+use super::held::{Begun, Released};
 use super::schedule;
 use super::signals::{self, Signals};
 use super::watchdog::Watchdog;
 use crate::cli::client_error::to_failure;
+use crate::cli::progress;
+
+/// The time for which an unconfirmed release in a joined session is repeated.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A command to run under a lock or a session.
 pub(super) struct Job<'a> {
     pub(super) command: &'a [OsString],
     /// The environment variables that the command does not inherit.
     pub(super) unset: &'a [&'a str],
+    /// The session of another process, once the job has joined it. It outlives the job, so a lock
+    /// that is left in it does not expire.
+    pub(super) joined: &'a OnceLock<Session>,
 }
 
 impl Job<'_> {
@@ -38,18 +47,49 @@ impl Job<'_> {
         };
         if !matches!(started, Ok(Ok(_))) {
             // Waits for the release of an acquire that may have been granted.
+            if !self.is_released(client, &mut signals).await {
+                warn_still_held();
+            }
             client.close().await;
         }
         let begun = match started {
             Ok(outcome) => outcome.map_err(to_failure)?,
             Err(signal) => return Ok(signals::die_of(signal)),
         };
-        match self.supervise(&begun, &mut signals).await {
-            Ok(outcome) => conclude(begun.held, outcome).await,
-            Err(failure) => {
-                begun.held.release(false).await;
-                Err(failure)
+        let outcome = self.supervise(&begun, &mut signals).await;
+        let (noun, name) = (begun.held.noun(), begun.held.name());
+        let held_until = outcome.as_ref().ok().and_then(|outcome| outcome.held_until);
+        let in_time = held_until.is_some_and(|end| Moment::now() < end);
+        // The release comes first, because writing to stderr may block.
+        let (mut ended, mut is_left_held) = (None, false);
+        match begun.held.release(outcome.is_ok()).await {
+            Released::Yes => {}
+            Released::HadEnded(why) => ended = in_time.then_some(why),
+            Released::Failed(error) if self.joined.get().is_some() => {
+                is_left_held = error.is_definite() || !self.is_released(client, &mut signals).await;
             }
+            Released::Failed(error) => {
+                say!("warning: the {noun} {name:?} was not released: {error}");
+                say!("hint: the {noun} ends when its lease expires");
+            }
+        }
+        if is_left_held {
+            warn_still_held();
+        }
+        conclude(noun, outcome?, ended, is_left_held)
+    }
+
+    /// Waits for the releases in the joined session. Returns `false` if one stays unconfirmed.
+    async fn is_released(&self, client: &Client, signals: &mut Signals) -> bool {
+        let Some(session) = self.joined.get() else {
+            return true;
+        };
+        let released = tokio::time::timeout(RELEASE_TIMEOUT, session.released());
+        tokio::select! {
+            outcome = progress::wait_for(client, "releasing the lock", released) => {
+                matches!(outcome, Ok(Ok(())))
+            }
+            _ = fatal_signal(signals) => false,
         }
     }
 
@@ -82,31 +122,30 @@ async fn fatal_signal(signals: &mut Signals) -> Signal {
     }
 }
 
-/// Releases the lock or the session, then exits with the command's status, or fails after a loss.
-async fn conclude(held: Held, outcome: RunOutcome) -> Result<ExitCode, Failure> {
-    let (noun, name, end) = (held.noun(), held.name(), held.end());
-    let in_time = outcome.held_until.is_some_and(|end| Moment::now() < end);
-    // The release comes first, because writing to stderr may block.
-    let released = held.release(true).await;
+fn warn_still_held() {
+    say!("warning: the release was not confirmed, so the session may still hold the lock");
+    say!("hint: close the session, or force-release the lock with `evermind lock break`");
+}
+
+/// Returns the command's status, or fails after a loss. `ended` is the reason why the lock or the
+/// session had ended before its release.
+fn conclude(
+    noun: &str,
+    outcome: RunOutcome,
+    ended: Option<String>,
+    is_left_held: bool,
+) -> Result<ExitCode, Failure> {
     outcome.leftovers.warn();
-    let lost = match (outcome.lost, released) {
-        (Some(why), _) => Some(why),
-        (None, Released::Yes) => None,
-        (None, Released::HadEnded(why)) => {
-            in_time.then(|| format!("another client released it: {why}"))
-        }
-        (None, Released::Unknown(why)) => {
-            say!("warning: the {noun} {name:?} was not released: {why}");
-            say!("hint: the {noun} ends when {end}");
-            None
-        }
-    };
+    let ended = ended.map(|why| format!("another client released it: {why}"));
+    let lost = outcome.lost.or(ended);
     if let Some(why) = lost {
         return Err(Failure::new(format!("the {noun} was lost: {why}"))
             .hint("the command's last changes may be incomplete, and another client may hold the lock now")
             .code(exit::LOST));
     }
     Ok(match outcome.exit {
+        // A script must not continue as if the lock were free.
+        Some(Exit::Code(0)) if is_left_held => ExitCode::from(exit::UNAVAILABLE),
         Some(Exit::Code(code)) => ExitCode::from(u8::try_from(code).unwrap_or(exit::OTHER)),
         Some(Exit::Signal(signal)) => signals::die_of(signal),
         None => ExitCode::from(exit::OTHER),

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use evermind_process::exit::Failure;
@@ -43,6 +44,7 @@ pub(crate) async fn run(
     let job = Job {
         command,
         unset: UNSET,
+        joined: &OnceLock::new(),
     };
     job.run(&client, open).await
 }

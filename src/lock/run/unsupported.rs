@@ -4,8 +4,9 @@
 use std::ffi::OsString;
 use std::future::{Ready, ready};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
-use evermind_client::{Client, Error};
+use evermind_client::{Client, Error, Session};
 use evermind_process::exit::{self, Failure};
 
 /// A command that cannot run under a lock or a session on this system.
@@ -13,6 +14,7 @@ use evermind_process::exit::{self, Failure};
 pub(super) struct Job<'a> {
     pub(super) command: &'a [OsString],
     pub(super) unset: &'a [&'a str],
+    pub(super) joined: &'a OnceLock<Session>,
 }
 
 impl Job<'_> {

@@ -1,4 +1,6 @@
-//! `evermind session run` and `lock run --session`: a command never outlives its session.
+//! `evermind session run`: a script and its session end together.
+
+mod lock_run;
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -150,73 +152,4 @@ fn the_command_gets_the_session_and_no_operator_credentials() {
     command.env("EVERMIND_ADMIN_TOKEN", "a");
     command.env("EVERMIND_ADMIN_TOKEN_FILE", "/a");
     assert_eq!(run(command, SOON).stdout, "evs_1 evk none none\n");
-}
-
-/// Opens a session that nothing keeps alive. Returns its id.
-fn open(cluster: &TestCluster, ttl_ms: u64) -> String {
-    let body = json!({ "ttl": ttl_ms, "owner": "ann" });
-    let opened = cluster.client(1).post("/v1/sessions", &body);
-    opened.text("id")
-}
-
-/// Starts `lock run --session` for the lock `k`, and waits until `script` runs.
-fn joined(cluster: &TestCluster, id: &str, flags: &[&str], script: &str) -> Running {
-    let mut command = evermind();
-    command
-        .args(["lock", "run", "k", "--session", id])
-        .args(flags);
-    command.args(["--url", &cluster.urls(), "--api-key", &cluster.api_key]);
-    command.args(["--", "sh", "-ec", &format!("echo works; {script}")]);
-    let running = Running::start(command);
-    assert_eq!(running.line(SOON).as_deref(), Some("works"));
-    running
-}
-
-#[test]
-fn lock_run_holds_its_lock_in_the_session_and_leaves_the_session_open() {
-    let cluster = TestCluster::start();
-    let client = cluster.client(1);
-    let id = open(&cluster, 6_000);
-    let other = client.post("/lock/acquire", &json!({ "key": "other", "session": id }));
-    assert_eq!(other.status, 200);
-    let running = joined(&cluster, &id, &[], "exec sleep 600");
-    assert_eq!(client.get("/v1/locks/k").text("owner"), "ann");
-
-    // This lease begins later than the session and is as long, so only keep-alives outlast it.
-    let clock = client.post("/lock/acquire", &json!({ "key": "clock", "lease": 6_000 }));
-    assert_eq!(clock.status, 200);
-    until("the time to live has passed", SOON, || {
-        (client.get("/v1/locks/clock").status == 404).then_some(())
-    });
-    assert_eq!(client.get("/v1/locks/k").status, 200);
-
-    running.signal(Signal::SIGTERM);
-    running.end(SOON);
-    assert_eq!(client.get("/v1/locks/k").status, 404);
-    assert_eq!(client.get("/v1/locks/other").status, 200);
-}
-
-#[test]
-fn lock_run_in_a_session_terminates_its_command_when_the_lock_ends() {
-    let cluster = TestCluster::start();
-    let client = cluster.client(1);
-    let start = |ttl_ms, flags: &[&str]| {
-        let id = open(&cluster, ttl_ms);
-        (joined(&cluster, &id, flags, "exec sleep 600"), id)
-    };
-
-    let (running, id) = start(9_000, &[]);
-    let closed = client.post("/v1/sessions/close", &json!({ "session": id }));
-    assert_eq!(closed.status, 204);
-    running.end(SOON).failed(LOST, "its session has ended");
-
-    let (running, _) = start(9_000, &[]);
-    let token = client.get("/v1/locks/k").token();
-    let path = format!("/admin/locks/default/k?fencingToken={token}&reason=stuck");
-    assert_eq!(cluster.admin(1, "DELETE", &path, &Value::Null).status, 200);
-    running.end(SOON).failed(LOST, "force-released: stuck");
-
-    // The grace period for this time to live would be longer than the maximum hold time.
-    let (running, _) = start(600_000, &["--max-hold", "4s"]);
-    running.end(SOON).failed(LOST, "--max-hold");
 }
