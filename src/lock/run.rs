@@ -85,11 +85,11 @@ pub(super) struct Args {
     /// `lock run` still exits as soon as the command does
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     min_hold: Option<Duration>,
-    /// Hold the lock in this session instead of for a lease, for example "$EVERMIND_SESSION" inside
-    /// `session run`. The session is kept alive while `lock run` waits and the command runs, and is
-    /// not closed. Closing it frees the lock at once, and the command is terminated only after the
-    /// next keep-alive. If `lock run` is killed, the lock is held until the session ends. Without
-    /// this flag the lock has its own lease, even if EVERMIND_SESSION is set
+    /// Hold the lock in this session instead of for a lease; inside `session run`, pass
+    /// `$EVERMIND_SESSION`. The session is kept alive and is not closed. Closing it frees the lock
+    /// at once, and the command is terminated only after the next keep-alive. If `lock run` is
+    /// killed, the lock is held until the session ends. Without this flag the lock has its own
+    /// lease, even inside `session run`
     #[arg(long, value_name = "ID", value_parser = session_id::parse, verbatim_doc_comment)]
     #[arg(conflicts_with_all = ["lease", "adopt", "min_hold"])]
     session: Option<String>,

@@ -52,17 +52,17 @@ impl Job<'_> {
             }
             client.close().await;
         }
-        let begun = match started {
+        let granted = match started {
             Ok(outcome) => outcome.map_err(to_failure)?,
             Err(signal) => return Ok(signals::die_of(signal)),
         };
-        let outcome = self.supervise(&begun, &mut signals).await;
-        let (noun, name) = (begun.held.noun(), begun.held.name());
+        let outcome = self.supervise(&granted, &mut signals).await;
+        let (noun, name) = (granted.held.noun(), granted.held.name());
         let held_until = outcome.as_ref().ok().and_then(|outcome| outcome.held_until);
         let in_time = held_until.is_some_and(|end| Moment::now() < end);
         // The release comes first, because writing to stderr may block.
         let (mut ended, mut is_left_held) = (None, false);
-        match begun.held.release(outcome.is_ok()).await {
+        match granted.held.release(outcome.is_ok()).await {
             Released::Yes => {}
             Released::HadEnded(why) => ended = in_time.then_some(why),
             Released::Failed(error) if self.joined.get().is_some() => {

@@ -53,6 +53,14 @@ fn it_holds_its_lock_in_the_session_and_leaves_the_session_open() {
     running.signal(Signal::SIGTERM);
     running.end(SOON);
     assert_eq!(client.get("/v1/locks/k").status, 404);
+
+    let mut refused = evermind();
+    refused.args(["lock", "run", "other", "--session", &id, "--wait", "0"]);
+    refused.args(["--url", &cluster.urls(), "--api-key", &cluster.api_key]);
+    refused.args(["--", "true"]);
+    Running::start(refused)
+        .end(SOON)
+        .failed(75, "holds the lock");
     assert_eq!(client.get("/v1/locks/other").status, 200);
 }
 
