@@ -172,7 +172,7 @@ impl<'a> HedgedCall<'a> {
     fn on_forgotten(&mut self, request: &InFlight<'_>, mut problem: Problem) -> Result<(), Error> {
         let is_expired = problem.code == Code::ClientExpired;
         if let Some(operation) = request.operation.as_ref().filter(|_| is_expired) {
-            operation.expired();
+            self.nodes.counters.expire(operation);
         }
         if self.is_superseded(request) {
             return Ok(());

@@ -81,6 +81,16 @@ impl Counters {
         counters.push_front(Arc::clone(&counter));
         Ok(Operation::new(counter))
     }
+
+    /// Notes that the cluster has dropped the client id of `operation`.
+    pub(crate) fn expire(&self, operation: &Operation) {
+        let mut counters = self.0.lock();
+        operation.counter.state.lock().has_expired = true;
+        if (counters.iter()).any(|counter| Arc::ptr_eq(counter, &operation.counter)) {
+            // The other ids have probably been dropped too, and trying each would take a retry.
+            counters.clear();
+        }
+    }
 }
 
 /// The client id of a series of operations. A request can settle only operations with its own id.
@@ -218,10 +228,6 @@ impl Operation {
         self.is_queued.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn expired(&self) {
-        self.counter.state.lock().has_expired = true;
-    }
-
     /// Marks the write as finished, even if a cancelled request still refers to it.
     pub(crate) fn settle(&self) {
         self.counter.state.lock().in_flight.remove(&self.sequence);
@@ -332,7 +338,7 @@ mod tests {
         let late = now.plus(SILENCE_MAX * 2 + Duration::from_millis(1));
         let next = counters.begin(late).unwrap();
         assert_ne!(id(&next), before);
-        next.expired();
+        counters.expire(&next);
         assert!(next.successor().is_none());
         assert_ne!(id(&counters.begin(late).unwrap()), id(&next));
     }

@@ -128,7 +128,10 @@ func (o *Operation) restart() {
 	defer o.counters.mu.Unlock()
 	// Its other operations must not open it again: they may have been applied.
 	o.counter.known = true
-	o.counters.all = slices.DeleteFunc(o.counters.all, func(c *counter) bool { return c == o.counter })
+	if slices.Contains(o.counters.all, o.counter) {
+		// The other ids have probably been dropped too, and trying each would take a retry.
+		o.counters.all = nil
+	}
 	o.settle(o.numbers)
 	o.begin()
 }

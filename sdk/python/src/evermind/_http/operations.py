@@ -89,7 +89,8 @@ class Operation:
         # With `open`, the id's other operations could be applied a second time.
         self.client.is_known = True
         if self.client in self._clients:
-            self._clients.remove(self.client)
+            # The other ids have probably been dropped too, and trying each would take a retry.
+            self._clients.clear()
         self.settle()
         self._begin(None)
 

@@ -105,7 +105,8 @@ export class Operation {
   /** Gives the operation a new client id and number, because the cluster has expired the old id. */
   restart(): void {
     this.#counter.known = true;
-    this.#counters.delete(this.#counter);
+    // The other ids have probably been dropped too, and trying each would take a retry.
+    if (this.#counters.has(this.#counter)) this.#counters.clear();
     this.#affinity.counter = undefined;
     this.end();
     this.#begin();

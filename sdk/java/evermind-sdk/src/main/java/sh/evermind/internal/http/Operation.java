@@ -51,7 +51,10 @@ final class Operation {
   void restart() {
     // With `open`, the other operations of this id could be applied a second time.
     call.clientId.markKnown();
-    ids.remove(call.clientId);
+    if (ids.contains(call.clientId)) {
+      // The other ids have probably been dropped too, and trying each would take a retry.
+      ids.clear();
+    }
     end();
     call.clientId = choose();
     renew();
