@@ -4,9 +4,10 @@ use evermind_storage::codec;
 use peak_alloc::PeakAlloc;
 
 /// Memory that decoding may take for any input. The decoder allocates a string by its length
-/// prefix, up to the largest value, before it notices that the bytes are missing. It then stops, so
-/// this happens once per value. For everything else serde limits the preallocation to 1 MiB.
-pub(crate) const LENGTH_PREFIX_BYTES: usize = codec::VALUE_BYTES_MAX + (1 << 20);
+/// prefix, up to the limit of [`codec::decode`], before it notices that the bytes are missing. It
+/// then stops, so this happens once per value. For everything else serde limits the preallocation
+/// to 1 MiB.
+pub(crate) const LENGTH_PREFIX_BYTES: usize = 2 * codec::VALUE_BYTES_MAX + (1 << 20);
 
 /// Measures the peak memory of this process.
 pub(crate) struct Memory {
