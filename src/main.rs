@@ -155,7 +155,6 @@ mod tests {
             ("lock acquire k --ttl 5s", "--lease TIME"),
             ("lock run k --timeout=5s -- true", "--wait TIME"),
             ("lock run -n k -- true", "--wait 0"),
-            ("lock run k --session x -- true", "evermind session run"),
             ("lock run k ls -l", "come last, after '--'"),
             ("lock run k --leas 5s -- true", "exists: '--lease'"),
             ("elect k --ttl 5s -- true", "--lease TIME"),

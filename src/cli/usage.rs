@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
 
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
-const TIPS: [(&[&str], &str, &str); 5] = [
+const TIPS: [(&[&str], &str, &str); 4] = [
     (
         &["--ttl", "--expire"],
         "lease",
@@ -26,11 +26,6 @@ const TIPS: [(&[&str], &str, &str); 5] = [
         &["--lease"],
         "ttl",
         "use '--ttl TIME' for the time after which the session expires",
-    ),
-    (
-        &["--session"],
-        "min-hold",
-        "use 'evermind session run -- SCRIPT', and 'evermind lock acquire' in the script",
     ),
 ];
 
