@@ -13,8 +13,6 @@ mod lock_run;
 mod manual;
 pub(crate) mod one_address;
 mod optimize;
-#[cfg(target_os = "linux")]
-mod other_user;
 mod scripted_node;
 mod session_run;
 mod streams;

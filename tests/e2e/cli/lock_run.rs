@@ -1,5 +1,9 @@
 //! `evermind lock run` against a scripted node.
 
+mod in_session;
+#[cfg(target_os = "linux")]
+mod other_user;
+
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 

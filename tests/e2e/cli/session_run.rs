@@ -1,7 +1,5 @@
 //! `evermind session run`: a script and its session end together.
 
-mod lock_run;
-
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -14,7 +12,7 @@ use crate::harness::command::{Running, run};
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
-const SOON: Duration = Duration::from_secs(40);
+pub(super) const SOON: Duration = Duration::from_secs(40);
 const LOST: i32 = 76;
 const KEEP_ALIVE: &str = "/v1/sessions/keepalive";
 
@@ -39,7 +37,7 @@ fn scripted(node: &Node, ttl: &str, command: &[&str]) -> Running {
     Running::start(all)
 }
 
-fn alive(ttl_ms: u64) -> (u16, Value) {
+pub(super) fn alive(ttl_ms: u64) -> (u16, Value) {
     (
         200,
         json!({ "id": "evs_1", "name": "ses_1", "expiresIn": ttl_ms }),

@@ -6,8 +6,9 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::{LOST, SOON, alive};
+use super::LOST;
 use crate::cli::scripted_node::{Node, granted};
+use crate::cli::session_run::{SOON, alive};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
