@@ -42,23 +42,24 @@ export class Operation {
     this.#counters = counters;
     this.#count = count;
     this.#affinity = affinity;
-    this.#begin();
+    this.#begin(affinity.counter);
   }
 
-  #begin(): void {
-    this.#counter = this.#affinity.counter = this.#choose();
+  #begin(last?: Counter): void {
+    this.#counter = this.#affinity.counter = this.#choose(last);
     this.#sequences = [];
     this.renew();
   }
 
-  #choose(): Counter {
-    const last = this.#affinity.counter;
+  #choose(last?: Counter): Counter {
     if (last && last.inFlight.size + this.#count <= IN_FLIGHT_MAX) return last;
     for (const counter of this.#counters) {
-      const { inFlight, heard } = counter;
       // The monotonic clock stops while the machine sleeps, so the wall clock counts too.
-      if (inFlight.size === 0 && left(heard) < -SILENCE_MAX) this.#counters.delete(counter);
-      else if (inFlight.size + this.#count <= IN_FLIGHT_MAX) return counter;
+      if (counter.inFlight.size === 0 && left(counter.heard) < -SILENCE_MAX) {
+        this.#counters.delete(counter);
+      } else if (counter.inFlight.size + this.#count <= IN_FLIGHT_MAX) {
+        return counter;
+      }
     }
     const counter = new Counter();
     this.#counters.add(counter);
@@ -106,8 +107,7 @@ export class Operation {
   restart(): void {
     this.#counter.known = true;
     // The other ids have probably been dropped too, and trying each would take a retry.
-    if (this.#counters.has(this.#counter)) this.#counters.clear();
-    this.#affinity.counter = undefined;
+    if (this.#counters.delete(this.#counter)) this.#counters.clear();
     this.end();
     this.#begin();
   }
