@@ -17,7 +17,8 @@ pub(crate) const DNS_FAILED: &str = "DNS look-up of";
 /// A peer was found without DNS.
 pub(crate) const DNS_BYPASSED: &str = "the peer is unreachable at its DNS addresses";
 pub(crate) const NO_SPACE: &str = "No space left";
-pub(crate) const TOO_MANY_FILES: &str = "Too many open files";
+/// `EMFILE` by its number, because glibc and musl describe it in different words.
+pub(crate) const TOO_MANY_FILES: &str = "(os error 24)";
 
 #[cfg(test)]
 mod tests {
