@@ -68,6 +68,8 @@ impl Job<'_> {
             Released::Failed(error) if self.joined.get().is_some() => {
                 is_left_held = error.is_definite() || !self.is_released(client, &mut signals).await;
             }
+            // A loss, or a failure to start the command, is reported instead.
+            Released::Failed(_) if !outcome.as_ref().is_ok_and(|it| it.lost.is_none()) => {}
             Released::Failed(error) => {
                 say!("warning: the {noun} {name:?} was not released: {error}");
                 say!("hint: the {noun} ends when its lease expires");
