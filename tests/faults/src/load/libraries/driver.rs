@@ -96,7 +96,11 @@ impl<'a> Driver<'a> {
             }
             if line["id"] == command["id"] && line["type"] == "error" {
                 let class = line["class"].as_str().unwrap_or_default();
-                let name = format!("{} {class}", self.language);
+                let mut name = format!("{} {class}", self.language);
+                // Otherwise the report would not tell which error the library did not classify.
+                if class == "other" {
+                    name = format!("{name} ({})", line["code"].as_str().unwrap_or("no code"));
+                }
                 *self.load.libraries.judge().errors.entry(name).or_default() += 1;
                 break;
             }
