@@ -74,7 +74,9 @@ impl From<Error> for Failure {
             (_, "lock_held" | "evicted") => "not_acquired",
             (_, "not_owner") => "not_owner",
             (_, "lock_not_found") => "not_found",
-            (Error::Lost(_), _) | (_, "grant_ended" | "force_released") => "lost",
+            (Error::Lost(_), _) | (_, "grant_ended" | "force_released" | "session_not_found") => {
+                "lost"
+            }
             (_, "unauthorized") => "auth",
             (_, "quota_exceeded") => "quota",
             (_, "licence_inactive") => "licence",

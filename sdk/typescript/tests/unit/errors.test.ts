@@ -14,6 +14,7 @@ const CODES: [string, string][] = [
   ['lock_not_found', 'LockNotFoundError'],
   ['grant_ended', 'LockLostError'],
   ['lock_lost', 'LockLostError'],
+  ['session_not_found', 'LockLostError'],
   ['quota_exceeded', 'QuotaExceededError'],
   ['licence_inactive', 'LicenceInactiveError'],
   ['unauthorized', 'AuthError'],

@@ -73,8 +73,8 @@ export class NotOwnerError extends EvermindError {}
 export class LockNotFoundError extends EvermindError {}
 /**
  * The lock was held, but is or may be lost: `lock_lost` if the client detected it, `grant_ended` if
- * the server reported it, `force_released` after a forced release. The last work under the lock may
- * have overlapped with another holder.
+ * the server reported it, `force_released` after a forced release, `session_not_found` if its session
+ * has ended. The last work under the lock may have overlapped with another holder.
  */
 export class LockLostError extends EvermindError {}
 /** The licence's quota is used up (`quota_exceeded`). */
@@ -131,6 +131,7 @@ const BY_CODE: Record<string, typeof EvermindError> = {
   not_owner: NotOwnerError,
   lock_not_found: LockNotFoundError,
   lock_lost: LockLostError,
+  session_not_found: LockLostError,
   grant_ended: LockLostError,
   force_released: LockLostError,
   quota_exceeded: QuotaExceededError,
@@ -163,6 +164,5 @@ export function errorOf(message: string, details: ErrorDetails): EvermindError {
   const { code } = details;
   // `http_5…` is from a proxy that cannot reach its node.
   const other = NOT_SERVING.includes(code) || code.startsWith('http_5') ? UnavailableError : EvermindError;
-  const kind = BY_CODE[code] ?? other;
-  return new kind(message, details);
+  return new (BY_CODE[code] ?? other)(message, details);
 }

@@ -116,7 +116,7 @@ export abstract class Grant implements HeldLock {
   lose(cause: unknown): LockLostError {
     if (!this.#lost) {
       const { key } = this;
-      const late = `${this.#session ? 'its session was not kept alive' : 'it was not extended'} in time`;
+      const late = this.#session ? 'its session was not kept alive in time' : 'it was not extended in time';
       const message = `the lock ${JSON.stringify(key)} was lost: ${cause instanceof Error ? cause.message : late}`;
       this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key });
       this.#finish();
