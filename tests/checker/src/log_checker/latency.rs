@@ -19,8 +19,8 @@ use crate::verdict::Verdict;
 
 const NS_PER_MS: i128 = 1_000_000;
 
-/// The time for which a node still answers a new request after its client's FIN, in ms. Clients
-/// disconnect before the first decision only from batches.
+/// The time for which a node still answers a new request after its client's FIN, in ms. A request
+/// is new for this long, too.
 const HALF_CLOSE_GRACE_MS: u64 = 100;
 
 /// Bounds on the history's clock minus cluster time, in ns, and the log entries of one period.
@@ -239,7 +239,11 @@ impl Checks<'_> {
         match logged.ended_ms {
             Some(ended_ms) if logged.took_effect => {
                 // Its reply may have been sent before the disconnect arrived.
-                let grace_ms = HALF_CLOSE_GRACE_MS * u64::from(record.details.is_batched);
+                let is_new = record.returned < later(record.invoked, HALF_CLOSE_GRACE_MS);
+                let first = self.replay.position(logged.index);
+                let has_waited = first.is_none_or(|first| self.replay.now_ms[first] < ended_ms);
+                let has_grace = record.details.is_batched || (is_new && !has_waited);
+                let grace_ms = HALF_CLOSE_GRACE_MS * u64::from(has_grace);
                 let arrived = later(record.returned, self.health.transit_ms + grace_ms);
                 let arrived_ms = self.offset.latest_ms(arrived);
                 let may_be_sent = record.details.no_reply == Some(NoReply::Disconnected)

@@ -1,7 +1,7 @@
 //! T2, T3 and T5 accept timely answers and report late ones.
 
 use crate::scenario::{MINUTE_LONG, Scenario, acquire};
-use evermind_checker::history::{Moment, NoReply, Op};
+use evermind_checker::history::{Moment, NoReply, Op, Reply};
 use evermind_checker::{Check, Health, HealthyPeriod};
 use evermind_lock::table::ApplyBudget;
 
@@ -105,6 +105,36 @@ fn t5_a_disconnect_is_in_the_log_within_a_second() {
         passes(&mut scenario, 1_500);
         scenario.end();
         assert_eq!(broken(&scenario), found, "{late_ms} ms");
+    }
+}
+
+#[test]
+fn t5_a_grant_without_a_wait_may_be_sent_just_after_an_early_disconnect() {
+    let late = vec![Check::DisconnectLatency];
+    // The time from the request to the disconnect, and from the disconnect to the grant.
+    for (has_waited, age_ms, grant_ms, found) in [
+        (false, 10, 50, vec![]),
+        (false, 10, 150, late.clone()),
+        (false, 150, 50, late.clone()),
+        (true, 10, 50, late),
+    ] {
+        let mut scenario = Scenario::new();
+        passes(&mut scenario, 500);
+        if has_waited {
+            scenario.request("k", "a", acquire(60_000));
+        }
+        scenario.request("k", "b", MINUTE_LONG);
+        if has_waited {
+            scenario.request("k", "a", Op::Release);
+        }
+        let left = scenario.record("b");
+        (left.reply, left.log_index) = (Reply::Unknown, None);
+        left.details.no_reply = Some(NoReply::Disconnected);
+        left.returned.0 -= grant_ms * MS;
+        left.invoked.0 = left.returned.0 - age_ms * MS;
+        passes(&mut scenario, 1_500);
+        scenario.end();
+        assert_eq!(broken(&scenario), found, "{has_waited} {age_ms} {grant_ms}");
     }
 }
 
