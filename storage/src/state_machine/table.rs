@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::codec::Unsupported;
 
+mod chunked;
 mod sled;
 
 pub use sled::SledTables;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use evermind_lock::command::{MemberReport, NodeId};
-use evermind_storage::data_dir::{DataDir, DirLock, Enrolment};
+use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
 use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::{
-    CheckpointTask, Checkpointer, SnapshotStore, StateMachine, StateMachineHandle,
+    CheckpointTask, Checkpointer, SledTables, SnapshotStore, StateMachine, StateMachineHandle,
 };
 use parking_lot::Mutex;
 
@@ -47,6 +47,8 @@ impl Node {
         timing: Timing,
     ) -> Result<Node, StartError> {
         let lock = DirLock::take(&config.data_dir)?;
+        let path = DataDir::table_dir(&config.data_dir);
+        SledTables::discard_if_full(&path).map_err(|source| DataDirError::Io { path, source })?;
         let environment = Environment {
             connector,
             ..Environment::default()

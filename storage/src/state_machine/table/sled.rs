@@ -5,8 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::chunked::Chunked;
 use super::{Scan, TableEngine, TableError, TableStore, WriteBatch};
-use crate::disk::is_out_of_descriptors;
+use crate::disk::parent_dir;
 
 /// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
 const CACHE_BYTES: u64 = 2 << 20;
@@ -14,8 +15,8 @@ const CACHE_BYTES: u64 = 2 << 20;
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
-/// The number of single changes after which a large checkpoint syncs sled's new blob files.
-const SYNC_EVERY_CHANGES: u64 = 1024;
+/// The free space that a starting node needs: two segments of the log.
+const START_BYTES_MIN: u64 = 32 << 20;
 
 /// The checkpoint storage engine based on sled 0.34. sled does not sync the disk on a flush, and
 /// may panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
@@ -25,42 +26,37 @@ pub struct SledTables;
 struct SledTable {
     db: Option<sled::Db>,
     dir: PathBuf,
-    /// The number of the newest blob file that is synced. sled numbers them in ascending order.
-    synced_blob: u64,
-    changes: u64,
 }
 
 impl SledTable {
     fn db(&self) -> &sled::Db {
         self.db.as_ref().expect("the database is open until `drop`")
     }
+}
 
-    /// Syncs the new files in which sled keeps large pages, one file at a time. sled leaves them in
-    /// the page cache. The kernel would later write hundreds of MB at once, and the syncs of the
-    /// Raft log would wait behind them.
-    fn sync_blobs(&mut self) -> io::Result<()> {
-        match self.try_sync_blobs() {
-            // A checkpoint need not be durable, so this is no reason to stop the node.
-            Err(error) if is_out_of_descriptors(&error) => Ok(()),
-            result => result,
+impl SledTables {
+    /// Deletes the checkpoint in `dir`, and its damaged predecessors, if less than 32 MiB of the
+    /// disk are free. The caller must have locked the data directory. Blocks. Fails on an I/O error.
+    pub fn discard_if_full(dir: &Path) -> io::Result<()> {
+        let parent = parent_dir(dir);
+        // Some file systems report no sizes.
+        let is_full = rustix::fs::statvfs(parent).is_ok_and(|disk| {
+            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < START_BYTES_MIN
+        });
+        if !is_full {
+            return Ok(());
         }
-    }
-
-    fn try_sync_blobs(&mut self) -> io::Result<()> {
-        let synced_before = self.synced_blob;
-        for entry in std::fs::read_dir(self.dir.join("blobs"))? {
-            let entry = entry?;
-            let number = (entry.file_name().to_str()).and_then(|name| name.parse().ok());
-            let Some(number) = number.filter(|number| *number > synced_before) else {
-                continue;
-            };
-            match File::open(entry.path()) {
-                Ok(blob) => blob.sync_data()?,
-                // sled has replaced the page meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+        for entry in std::fs::read_dir(parent)? {
+            let path = entry?.path();
+            let is_aside = path
+                .extension()
+                .is_some_and(|end| end.as_encoded_bytes().starts_with(b"broken-"));
+            if path.file_name() == dir.file_name()
+                || (is_aside && path.file_stem() == dir.file_name())
+            {
+                std::fs::remove_dir_all(&path)?;
+                tracing::warn!(path = %path.display(), "the disk is full: deleted a checkpoint, which is rebuilt from the snapshot and the log");
             }
-            self.synced_blob = self.synced_blob.max(number);
         }
         Ok(())
     }
@@ -93,12 +89,10 @@ impl TableEngine for SledTables {
             // The checkpointer flushes explicitly, once per checkpoint.
             .flush_every_ms(None)
             .open()?;
-        Ok(Box::new(SledTable {
+        Ok(Box::new(Chunked(SledTable {
             db: Some(db),
             dir: dir.to_owned(),
-            synced_blob: 0,
-            changes: 0,
-        }))
+        })))
     }
 
     fn set_aside(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
@@ -180,10 +174,6 @@ impl TableStore for SledTable {
             Some(value) => self.db().insert(key, value)?,
             None => self.db().remove(key)?,
         };
-        self.changes += 1;
-        if self.changes.is_multiple_of(SYNC_EVERY_CHANGES) {
-            self.sync_blobs().map_err(TableError::new)?;
-        }
         Ok(())
     }
 
@@ -193,7 +183,7 @@ impl TableStore for SledTable {
 
     fn flush(&mut self) -> Result<(), TableError> {
         self.db().flush()?;
-        self.sync_blobs().map_err(TableError::new)
+        Ok(())
     }
 }
 
@@ -202,19 +192,32 @@ impl TableStore for SledTable {
 mod tests {
     use super::*;
 
-    /// Also fails if another version of sled names its files differently.
     #[test]
-    fn a_flush_syncs_the_file_of_a_large_record() {
+    fn a_small_change_of_a_large_record_is_a_small_write() {
         let dir = tempfile::tempdir().unwrap();
-        let mut table = SledTable {
+        let mut table = Chunked(SledTable {
             db: Some(sled::open(dir.path()).unwrap()),
             dir: dir.path().to_owned(),
-            synced_blob: 0,
-            changes: 0,
+        });
+        let stored = |table: &SledTable| -> std::collections::BTreeSet<_> {
+            table.scan().map(Result::unwrap).collect()
         };
-        table.set(vec![1], Some(vec![7; 1 << 20])).unwrap();
+        // Large enough for its list of hashes to be chunked too.
+        let mut value: Vec<u8> = (1..100_000)
+            .flat_map(|n| format!("holder {n}").into_bytes())
+            .collect();
+        table.set(vec![1], Some(value.clone())).unwrap();
+        let before = stored(&table.0);
+
+        value.drain(5_000..5_011);
+        table.set(vec![1], Some(value.clone())).unwrap();
         table.flush().unwrap();
-        let blob = dir.path().join(format!("blobs/{}", table.synced_blob));
-        assert!(std::fs::metadata(blob).unwrap().len() >= 1 << 20);
+        let written = stored(&table.0).difference(&before).count();
+        assert!((1..10).contains(&written), "{written} of {}", before.len());
+        assert_eq!(dir.path().join("blobs").read_dir().unwrap().count(), 0);
+        assert!(table.scan().map(Result::unwrap).eq([(vec![1], value)]));
+
+        table.set(vec![1], None).unwrap();
+        assert!(stored(&table.0).is_empty());
     }
 }
