@@ -15,6 +15,21 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Time after which a snapshot is requested again if the previous request produced none.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
+/// The most log that is kept for lagging followers although a snapshot covers it. openraft limits
+/// only the number of those entries, and a tenant chooses their size.
+const COVERED_BYTES_MAX: u64 = 64 << 20;
+
+/// Returns the index up to which the log must be purged, so that at most [`COVERED_BYTES_MAX`] are
+/// left up to the index `covered`.
+fn purge_index(covered: u64, bytes_since: impl Fn(u64) -> u64) -> Option<u64> {
+    let bytes_max = bytes_since(covered) + COVERED_BYTES_MAX;
+    let mut kept = covered;
+    while kept > 0 && bytes_since(covered - kept) > bytes_max {
+        kept /= 2;
+    }
+    (kept < covered).then_some(covered - kept)
+}
+
 /// Requests a snapshot when the log written since the last snapshot exceeds both `log_bytes_kept`
 /// and that snapshot's size. openraft then purges the log.
 pub(crate) async fn run(
@@ -31,6 +46,11 @@ pub(crate) async fn run(
             let last = snapshot.snapshot_meta().last_log_id;
             (last.map_or(0, |log_id| log_id.index), snapshot.len())
         });
+        if let Some(index) = purge_index(covered, |index| log.bytes_since(index))
+            && raft.trigger().purge_log(index).await.is_err()
+        {
+            return;
+        }
         let is_due = log.bytes_since(covered) > log_bytes_kept.max(snapshot_bytes);
         let is_requested =
             requested.is_some_and(|(after, at)| after == covered && at.elapsed() < RETRY_AFTER);
@@ -45,5 +65,19 @@ pub(crate) async fn run(
         if !is_due && applied.changed().await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_entries_are_purged_early() {
+        assert_eq!(purge_index(8_000, |index| (9_000 - index) * 100), None);
+        assert_eq!(
+            purge_index(8_000, |index| (9_000 - index) << 15),
+            Some(6_000)
+        );
     }
 }
