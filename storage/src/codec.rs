@@ -9,7 +9,10 @@
 //! | 2 | a development build before 0.2.0, whose version 2 had other layouts and rules; refused |
 //! | n + 1 | cluster version n, from 2 on |
 
+use bincode::de::read::{Reader as _, SliceReader};
+use bincode::de::{BorrowDecode as _, Decoder as _, DecoderImpl};
 use bincode::error::DecodeError;
+use bincode::serde::BorrowCompat;
 use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -120,24 +123,23 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Decodes one value. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
+/// A length prefix that `bytes` is far too short for fails before anything is allocated.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    // The decoder's limit also counts the in-memory size of list elements.
-    decode_within::<T, { 2 * VALUE_BYTES_MAX }>(bytes)
-}
-
-/// Decodes one value, using at most `BYTES_MAX` bytes of memory. Use a low limit for untrusted
-/// input. Fails if `bytes` is malformed, exceeds the limit, is [`Unsupported`], or has trailing
-/// bytes.
-pub fn decode_within<T: DeserializeOwned, const BYTES_MAX: usize>(
-    bytes: &[u8],
-) -> Result<T, CodecError> {
+    const DECODED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
     let (byte, body) = bytes.split_first().ok_or(CodecError::Empty)?;
     if supported_version(*byte)? < LEVEL_MIN {
         return Err(DecodeError::Other("invalid version byte").into());
     }
-    let (value, used) = bincode::serde::decode_from_slice(body, config::<BYTES_MAX>())?;
-    if used != body.len() {
-        return Err(CodecError::Trailing(body.len() - used));
+    let mut decoder = DecoderImpl::new(SliceReader::new(body), config::<DECODED_BYTES_MAX>(), ());
+    // bincode's limit is a constant, so use up the part that this input cannot need. The limit counts
+    // decoded sizes: at most 16 for one byte, a `u128`.
+    decoder.claim_bytes_read(DECODED_BYTES_MAX.saturating_sub(body.len().saturating_mul(16)))?;
+    let BorrowCompat(value) = BorrowCompat::borrow_decode(&mut decoder)?;
+    let trailing = (1..=body.len())
+        .take_while(|n| decoder.reader().peek_read(*n).is_some())
+        .count();
+    if trailing > 0 {
+        return Err(CodecError::Trailing(trailing));
     }
     Ok(value)
 }
@@ -157,9 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn a_length_prefix_above_the_limit_is_refused_before_it_is_allocated() {
+    fn a_length_prefix_beyond_the_input_is_refused_before_it_is_allocated() {
         let prefix_only = encode(&(1_u64 << 20));
-        let decoded = decode_within::<String, 4096>(&prefix_only);
+        let decoded = decode::<String>(&prefix_only);
         assert!(matches!(
             decoded,
             Err(CodecError::Malformed(DecodeError::LimitExceeded))

@@ -25,6 +25,8 @@ const TARGETS: [&str; 8] = [
 ];
 /// The memory limit of a target in MiB, including the sanitizer's.
 const RSS_LIMIT_MB: &str = "-rss_limit_mb=2048";
+/// The largest single allocation in MiB. No input of a few KiB may cause one of that size.
+const MALLOC_LIMIT_MB: &str = "-malloc_limit_mb=128";
 /// The maximum length of an input: nearly everything that any target reads. Used from the start,
 /// because short inputs achieve little if an input is a list of steps.
 const LENGTH: [&str; 2] = ["-max_len=2048", "-len_control=0"];
@@ -107,7 +109,9 @@ fn fuzz(
 
     let mut command = cargo_fuzz(workspace, "run", build_dir);
     command.arg(target).arg(&found).arg(&committed).arg("--");
-    command.args([RSS_LIMIT_MB, TIMEOUT_SECONDS]).args(LENGTH);
+    command
+        .args([RSS_LIMIT_MB, MALLOC_LIMIT_MB, TIMEOUT_SECONDS])
+        .args(LENGTH);
     let dictionary = workspace
         .root()
         .join(format!("fuzz/dictionaries/{target}.dict"));

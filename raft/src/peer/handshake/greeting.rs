@@ -142,11 +142,7 @@ impl HandshakeMessage {
         if version != PROTOCOL {
             return Err(ReadError::Version(version));
         }
-        // The sender is not authenticated yet. One byte decodes to at most 16, for a `u128`.
-        let message = codec::decode_within::<
-            _,
-            { 16 * crate::peer::limits::HANDSHAKE_FRAME_BYTES_MAX },
-        >(rest)?;
+        let message = codec::decode(rest)?;
         match &message {
             HandshakeMessage::Hello(hello) => {
                 let NodeInfo {
