@@ -93,8 +93,10 @@ pub(crate) struct Operations {
     answered_below: u64,
     /// Pending operations: `open[i]` has sequence number `answered_below + i`; `None` if finished.
     open: VecDeque<Option<OpenOperation>>,
+    /// The number of operations in `open` that have not finished.
+    pending: usize,
     /// Internal commands waiting for room in `open`. The queue stays bounded because client
-    /// requests, which give rise to these commands, are rejected while `open` is full.
+    /// requests, which give rise to these commands, are rejected while it is long.
     internal: VecDeque<Action>,
     waits: HashMap<u64, Wait>,
     cancelled: BTreeMap<u64, Attachment>,
@@ -114,6 +116,7 @@ impl Operations {
             incarnation,
             answered_below: 1,
             open: VecDeque::new(),
+            pending: 0,
             internal: VecDeque::new(),
             waits: HashMap::new(),
             cancelled: BTreeMap::new(),
@@ -134,13 +137,29 @@ impl Operations {
         expires: Duration,
         caller: oneshot::Sender<Answer>,
     ) -> Result<OpId, NodeError> {
-        let all = self.open.len() + self.waits.len() + self.internal.len();
+        let all = self.pending + self.waits.len() + self.internal.len();
         if self.is_stopped {
             Err(NodeError::Stopping)
         } else if all as u64 >= OPEN_OPERATIONS_MAX {
             Err(NodeError::TooManyOperations)
         } else {
+            self.make_room();
             Ok(self.push(action, Some(expires), Some(caller)))
+        }
+    }
+
+    /// Gives up the oldest operations until another sequence number is usable. The state machine
+    /// accepts only [`OPEN_OPERATIONS_MAX`] from the oldest pending one, so a single lost command would
+    /// otherwise block all tenants. Fewer than that must be pending.
+    fn make_room(&mut self) {
+        while self.open.len() as u64 >= OPEN_OPERATIONS_MAX {
+            let oldest = self.answered_below;
+            if self.slot(oldest).is_some_and(|open| open.expires.is_some()) {
+                self.expire(oldest);
+            } else if let Some(internal) = self.take(oldest) {
+                // Internal commands are idempotent, so they can be sent under a new id.
+                self.open_internal(internal.action);
+            }
         }
     }
 
@@ -169,6 +188,7 @@ impl Operations {
         caller: Option<oneshot::Sender<Answer>>,
     ) -> OpId {
         let id = self.id(self.answered_below + self.open.len() as u64);
+        self.pending += 1;
         self.open.push_back(Some(OpenOperation {
             action,
             answered_below: self.answered_below,
@@ -382,6 +402,7 @@ impl Operations {
     fn take(&mut self, sequence: u64) -> Option<OpenOperation> {
         let at = usize::try_from(sequence.checked_sub(self.answered_below)?).ok()?;
         let open = self.open.get_mut(at)?.take();
+        self.pending -= usize::from(open.is_some());
         while let Some(None) = self.open.front() {
             self.open.pop_front();
             self.answered_below += 1;

@@ -309,3 +309,20 @@ async fn an_internal_command_waits_for_capacity_and_is_not_dropped() {
     assert!(operations.internal.is_empty());
     assert_eq!(operations.due(LEADER_2, NOW).len() as u64, opened + queue);
 }
+
+#[test]
+fn lost_commands_do_not_block_later_operations() {
+    let (mut operations, lost, mut answered) = one_sent();
+    operations.open_internal(Action::Expire);
+    for _ in 0..=OPEN_OPERATIONS_MAX {
+        let (id, _) = open(&mut operations);
+        assert!(operations.cancel_unless_proposed(id.sequence));
+    }
+    assert_eq!(answered.try_recv().unwrap(), Err(NodeError::Unknown));
+    assert_eq!(operations.take_cancelled()[0].operation, lost);
+    let due = operations.due(LEADER_2, NOW);
+    assert_eq!(
+        operations.send(due[0], LEADER_2, NOW).unwrap().action,
+        Action::Expire
+    );
+}
