@@ -5,7 +5,8 @@ use std::time::Duration;
 use evermind_lock::command::NodeId;
 use evermind_storage::types::TypeConfig;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{RaftMetrics, ServerState};
+use openraft::{Instant as _, RaftMetrics, ServerState};
+use tokio::time::Instant;
 
 use super::leader_hint::LeaderHint;
 use crate::api::NodeError;
@@ -15,6 +16,7 @@ use crate::node::membership::preferences::Preferences;
 use crate::node::state::NodeState;
 
 const TRANSFER_MAX: Duration = Duration::from_secs(3);
+const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Node {
     /// If this node is the leader, transfers leadership to the voter with the longest log (voters
@@ -80,6 +82,9 @@ pub(crate) async fn transfer(
     if to == me {
         return Ok(());
     }
+    if wanted.is_some() {
+        check_responds(raft, to).await?;
+    }
     tracing::info!(to, "transferring leadership");
     let triggered = raft.trigger().transfer_leader(to).await;
     triggered.map_err(|error| error.to_string())?;
@@ -96,8 +101,33 @@ pub(crate) async fn transfer(
     }
 }
 
+/// Fails unless `node` acknowledges a new heartbeat. A transfer cannot be cancelled, so one to a
+/// dead node would leave the cluster without a leader until an election.
+async fn check_responds(raft: &Raft, node: NodeId) -> Result<(), String> {
+    let began = Instant::now();
+    let _ = raft.trigger().heartbeat().await;
+    let wait = raft.wait(Some(RESPONDS_WITHIN));
+    let responded = wait.metrics(
+        |now| silence(now, node) <= began.elapsed(),
+        "the target responds",
+    );
+    responded
+        .await
+        .map(drop)
+        .map_err(|_| format!("node {node} does not respond"))
+}
+
+/// Returns the age of the last heartbeat that `node` has acknowledged to this leader.
+fn silence(now: &RaftMetrics<TypeConfig>, node: NodeId) -> Duration {
+    let sent = now
+        .heartbeat
+        .as_ref()
+        .and_then(|all| all.get(&node)?.as_ref());
+    sent.map_or(Duration::MAX, |sent| sent.elapsed())
+}
+
 /// Returns the candidates for a leadership transfer: the other voters, longest log first, with
-/// leader priority 0 last. Empty unless `me` is the leader.
+/// leader priority 0 and then silent nodes last. Empty unless `me` is the leader.
 fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferences) -> Vec<NodeId> {
     if now.state != ServerState::Leader {
         return Vec::new();
@@ -108,9 +138,10 @@ fn successors(now: &RaftMetrics<TypeConfig>, me: NodeId, preferences: &Preferenc
     let mut others: Vec<_> = others
         .map(|(id, matching)| {
             let matching = matching.as_ref().map(|log_id| log_id.index);
-            (preferences.of(*id) > 0, matching, *id)
+            let responds = silence(now, *id) < RESPONDS_WITHIN;
+            (responds, preferences.of(*id) > 0, matching, *id)
         })
         .collect();
     others.sort_by(|a, b| b.cmp(a));
-    others.into_iter().map(|(_, _, id)| id).collect()
+    others.into_iter().map(|(.., id)| id).collect()
 }
