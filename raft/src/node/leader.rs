@@ -7,5 +7,6 @@ pub(super) mod leader_hint;
 pub(super) mod leader_liveness;
 pub(super) mod leader_tasks;
 pub(super) mod leadership;
+pub(super) mod reachability;
 mod sync;
 pub(super) mod transfer;

@@ -141,6 +141,10 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(&request.vote)?;
+            // Otherwise it could win the election that is held to replace it.
+            if *self.state.unreachable_leader.borrow() == Some(request.vote.leader_id.voted_for) {
+                return Err(unable("the candidate accepts no connections"));
+            }
             let response = self.raft.pre_vote(request).await.map_err(unable);
             evermind_lock::mutant!(PreVoteGranted: let response = response.map(|response| VoteResponse { vote_granted: true, ..response }));
             response
@@ -220,9 +224,11 @@ impl PeerHandler for Handler {
             let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let endpoint = &self.endpoint;
             let entry = confirmed(&self.raft, &endpoint.heartbeats, endpoint.config.read_index);
-            let entry = entry.await.ok_or_else(|| NotLeader {
-                leader: self.state.leader().other_leader(self.state.id),
-            })?;
+            let Some(entry) = entry.await else {
+                self.state.leader_in_doubt.notify_one();
+                let leader = self.state.leader().other_leader(self.state.id);
+                return Err(NotLeader { leader });
+            };
             (self.state.commit_notices).hurry(entry.index, |node| node == from);
             Ok(entry)
         })

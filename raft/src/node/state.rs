@@ -42,6 +42,10 @@ pub(crate) struct NodeState {
     pub(crate) leader_liveness: LeaderLiveness,
     /// Notified when a leadership transfer request arrives, which voids the leader's lease.
     pub(crate) leader_transfer: Notify,
+    /// A leader whose heartbeats arrive, but which this node cannot connect to.
+    pub(crate) unreachable_leader: watch::Sender<Option<NodeId>>,
+    /// Notified when a peer asks this follower for the leader, perhaps because it cannot reach it.
+    pub(crate) leader_in_doubt: Notify,
     /// True while a write to the data directory is stalled: see `tasks::disk_stall`.
     pub(crate) disk_stalled: watch::Sender<bool>,
     /// Notified when this node's snapshot could not be read, or a peer rejected it.
@@ -80,6 +84,8 @@ impl NodeState {
             leader: watch::Sender::new(LeaderHint::None),
             leader_liveness: LeaderLiveness::default(),
             leader_transfer: Notify::new(),
+            unreachable_leader: watch::Sender::default(),
+            leader_in_doubt: Notify::new(),
             snapshot_failed: Notify::new(),
             disk_stalled: watch::Sender::default(),
             applied: watch::Sender::new(applied_index(&progress)),

@@ -56,6 +56,8 @@ pub struct PeerEndpoint {
     pub(super) append_connected: Notify,
     /// Notified after each failed attempt to connect to a peer.
     pub(crate) unreachable: Notify,
+    /// Notified when an outbound connection is lost, or cannot be opened.
+    pub(crate) disconnected: Notify,
     pub(super) stats: PeerStats,
     pub(crate) heartbeats: HeartbeatAcks,
     pub(crate) commit_notices: Arc<CommitNotices>,
@@ -85,6 +87,7 @@ impl PeerEndpoint {
             log_throttle: PeerLogThrottle::default(),
             append_connected: Notify::new(),
             unreachable: Notify::new(),
+            disconnected: Notify::new(),
             stats: PeerStats::default(),
             heartbeats: HeartbeatAcks::default(),
             commit_notices: Arc::default(),

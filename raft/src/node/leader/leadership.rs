@@ -37,6 +37,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
         unreached_since: None,
     };
     let mut disk_stalled = state.disk_stalled.subscribe();
+    let mut unreachable_leader = state.unreachable_leader.subscribe();
     let mut has_ended = false;
     loop {
         disk_stalled.mark_unchanged();
@@ -82,6 +83,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
                 biased;
                 changed = consensus_changed => changed,
                 _ = disk_stalled.changed() => Ok(()),
+                _ = unreachable_leader.changed() => Ok(()),
             }
         };
         // openraft sets the final metrics, then drops both senders.
@@ -164,8 +166,11 @@ impl LeaderWatch {
             }
             .checked(&self.state, LeaderHint::None);
         }
+        let unreachable = *self.state.unreachable_leader.borrow();
         match metrics.current_leader {
-            Some(leader) if leader != self.state.id => self.follow(leader, term, now),
+            Some(leader) if leader != self.state.id && Some(leader) != unreachable => {
+                self.follow(leader, term, now)
+            }
             _ => {
                 self.unreached_since = None;
                 Observed {

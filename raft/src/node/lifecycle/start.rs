@@ -20,6 +20,7 @@ use crate::node::consensus::{self, Raft, initialize};
 use crate::node::leader::elections;
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
 use crate::node::leader::leadership;
+use crate::node::leader::reachability::Reachability;
 use crate::node::membership::admission::PeerAdmission;
 use crate::node::membership::history_store::HistoryStore;
 use crate::node::membership::seeds::Seeds;
@@ -273,6 +274,13 @@ fn start_cluster_tasks(
         raft.clone(),
     ));
     background.spawn(tasks::backoff::run(raft.clone(), peers.clone()));
+    let reachability = Reachability {
+        state: Arc::clone(&state),
+        raft: raft.clone(),
+        peers: peers.clone(),
+        timing,
+    };
+    background.spawn(reachability.run());
     background.spawn(leadership::run(state, raft, peers, timing));
 }
 

@@ -132,7 +132,9 @@ impl PeerClient {
         let connection = connection.map_err(|reason| reason.to_string())?;
         match connection.call(Call::HandOver(to), within).await {
             Ok(Reply::HandOver(Ok(()))) => Ok(()),
-            Ok(Reply::HandOver(Err(_))) => Err("that node is not the leader".to_owned()),
+            Ok(Reply::HandOver(Err(_))) => Err(format!(
+                "the target is no voter or does not respond, or node {leader} no longer leads; its log has the reason"
+            )),
             Ok(Reply::Failed(reason)) => Err(reason),
             Ok(_) => Err("unexpected reply".to_owned()),
             Err(error) => Err(error.to_string()),
@@ -144,6 +146,22 @@ impl PeerClient {
         let peers: Vec<_> = self.0.peers.lock().values().map(Arc::clone).collect();
         for connection in peers.iter().filter_map(|peer| peer.control.current()) {
             connection.tell(Call::Synced(entry));
+        }
+    }
+
+    /// Returns `true` if the connections are up on which reads and writes are sent to `node`.
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        let peers = self.0.peers.lock();
+        peers.get(&node).is_some_and(|peer| {
+            peer.control.current().is_some() && peer.forward.current().is_some()
+        })
+    }
+
+    /// Sends a request without effect, so that an idle connection that is broken closes soon.
+    pub(crate) fn probe(&self, node: NodeId) {
+        let peers = self.0.peers.lock();
+        if let Some(connection) = peers.get(&node).and_then(|peer| peer.control.current()) {
+            connection.tell(Call::ReadIndex);
         }
     }
 

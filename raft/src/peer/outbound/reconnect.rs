@@ -95,6 +95,7 @@ async fn run<P: OutboundProtocol>(
                 if since.elapsed() >= STABLE_AFTER {
                     pause = config.redial_min;
                     state.send_replace(State::Connecting);
+                    endpoint.disconnected.notify_one();
                     continue;
                 }
                 error.to_string().into()
@@ -110,6 +111,7 @@ async fn run<P: OutboundProtocol>(
         }
         state.send_replace(State::Down(reason));
         endpoint.unreachable.notify_one();
+        endpoint.disconnected.notify_one();
         sleep(pause).await;
         pause = (pause * 2).min(config.redial_max);
     }
