@@ -265,7 +265,12 @@ fn start_cluster_tasks(
     let members::Terms {
         timing, preference, ..
     } = terms;
-    background.spawn(members::run(Arc::clone(&state), raft.clone(), terms));
+    background.spawn(members::run(
+        Arc::clone(&state),
+        raft.clone(),
+        peers.clone(),
+        terms,
+    ));
     let elections = elections::run(Arc::clone(&state), raft.clone(), timing, preference);
     background.spawn(elections);
     background.spawn(tasks::heartbeats::run(raft.clone(), timing.heartbeat));

@@ -26,6 +26,7 @@ use crate::node::leader::transfer::transfer;
 use crate::node::lifecycle::config::{ADDRESS_IN_USE, NodeConfig, Timing};
 use crate::node::state::NodeState;
 use crate::node::writes::proposer::propose;
+use crate::peer::PeerClient;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
@@ -63,7 +64,9 @@ impl Terms {
     }
 }
 
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
+pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, terms: Terms) {
+    let started = Instant::now();
+    let mut probation = Probation::default();
     let mut leader_changes = state.leader.subscribe();
     let mut backoff = TransferBackoff::default();
     loop {
@@ -77,12 +80,14 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, terms: Terms) {
                 let leader = Leader {
                     state: &state,
                     raft: &raft,
+                    peers: &peers,
+                    started,
                     terms,
                     wait: backoff.wait(),
                     term,
                     since: Instant::now(),
                 };
-                leader.run().await;
+                leader.run(&mut probation).await;
             }
             std::future::pending::<()>().await;
         };
@@ -123,6 +128,9 @@ pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Fo
 struct Leader<'a> {
     state: &'a Arc<NodeState>,
     raft: &'a Raft,
+    peers: &'a PeerClient,
+    /// The start of this node.
+    started: Instant,
     terms: Terms,
     /// Minimum time after an election before leadership moves to a node with a higher priority.
     wait: Duration,
@@ -131,18 +139,17 @@ struct Leader<'a> {
 }
 
 impl Leader<'_> {
-    async fn run(&self) {
+    async fn run(&self, probation: &mut Probation) {
         let mut members = self.state.members.subscribe();
         let mut preferences = self.state.peers.preferences.subscribe();
         let mut progress = Progress::default();
-        let mut probation = Probation::default();
         let mut stalled_since = None;
         let mut hand_over_at = self.since + self.wait;
         loop {
             members.mark_unchanged();
             preferences.mark_unchanged();
             let view = self.look(&mut progress);
-            self.raise_cluster_version(&view, &mut probation).await;
+            self.raise_cluster_version(&view, probation).await;
             if view.is_settled() {
                 stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
@@ -216,6 +223,20 @@ impl Leader<'_> {
         preferences.above(self.terms.preference, others)
     }
 
+    /// Returns the silence of a node that has not responded to this leader. It includes earlier terms:
+    /// otherwise frequent elections would keep a lost member from being replaced.
+    fn unheard_for(&self, node: NodeId) -> Duration {
+        let timing = self.terms.timing;
+        let leading = self.since.elapsed();
+        // This node may have been the one that was cut off, so the other first gets time to reconnect.
+        if leading < 2 * timing.silence {
+            return leading;
+        }
+        // All members ping each other at the keep-alive interval.
+        let heard = self.peers.last_heard(node).unwrap_or(self.started);
+        leading.max(heard.elapsed().saturating_sub(timing.peers.keepalive))
+    }
+
     fn look(&self, progress: &mut Progress) -> View {
         let now = Instant::now();
         let me = self.state.id;
@@ -228,8 +249,13 @@ impl Leader<'_> {
         };
         let timing = self.terms.timing;
         let silence_max = timing.heartbeat + timing.election_min;
-        // A new leader has no acknowledgements yet, so measure from its election.
-        progress.observe(now, last, &followed, self.since.elapsed(), silence_max);
+        progress.observe(
+            now,
+            last,
+            &followed,
+            |node| self.unheard_for(node),
+            silence_max,
+        );
         let membership = membership.membership();
         let (members, busy, level) = self.state.table.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();

@@ -22,14 +22,15 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Records which followers keep up with the leader's log, whose last index is `last`. `leading`
-    /// is the time since the election; `silence_max` is the longest allowed gap between responses.
+    /// Records which followers keep up with the leader's log, whose last index is `last`.
+    /// `unheard_for` gives the silence of a node that has not responded in this term.
+    /// `silence_max` is the longest allowed gap between responses.
     pub(super) fn observe(
         &mut self,
         now: Instant,
         last: u64,
         followed: &BTreeMap<NodeId, Followed>,
-        leading: Duration,
+        unheard_for: impl Fn(NodeId) -> Duration,
         silence_max: Duration,
     ) {
         self.log.push_back((now, last));
@@ -42,7 +43,7 @@ impl Progress {
             .retain(|node, _| followed.contains_key(node));
         self.silences.clear();
         for (node, followed) in followed {
-            let silence = followed.silence.unwrap_or(leading);
+            let silence = followed.silence.unwrap_or_else(|| unheard_for(*node));
             self.silences.insert(*node, silence);
             if followed.silence.is_some() && followed.lag <= lag_max && silence <= silence_max {
                 self.keeping_up_since.entry(*node).or_insert(now);
@@ -83,7 +84,7 @@ mod tests {
             let now = begin + ms * MS;
             let silence = Some(silence);
             let followed = Followed { lag, silence };
-            progress.observe(now, 5_000, &[(2, followed)].into(), MS, 375 * MS);
+            progress.observe(now, 5_000, &[(2, followed)].into(), |_| MS, 375 * MS);
             progress.kept_up_for(10_000 * MS, now).contains(&2)
         };
         assert!(!at(0, 0, Duration::ZERO));
@@ -106,7 +107,7 @@ mod tests {
                 lag: 20_000,
                 silence: Some(MS),
             };
-            progress.observe(now, last, &[(2, followed)].into(), MS, 375 * MS);
+            progress.observe(now, last, &[(2, followed)].into(), |_| MS, 375 * MS);
         }
         let ready = progress.kept_up_for(10_000 * MS, begin + 12_500 * MS);
         assert!(ready.contains(&2));
@@ -119,7 +120,7 @@ mod tests {
             lag: 0,
             silence: None,
         };
-        progress.observe(Instant::now(), 5, &[(2, followed)].into(), MS, 375 * MS);
+        progress.observe(Instant::now(), 5, &[(2, followed)].into(), |_| MS, 375 * MS);
         assert!(progress.live().is_empty());
     }
 }
