@@ -176,6 +176,7 @@ pub(crate) fn initialize_cluster(_: &mut World) -> Action {
         peer: format!("{}:7610", node_name(node)),
     };
     Action::Initialize(Initialize {
+        level: LEVEL_MAX,
         global_prefix: "evermind".to_owned(),
         members: (1..=LAST_NODE).map(|node| (node, member(node))).collect(),
         first_token: 1,

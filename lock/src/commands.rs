@@ -110,7 +110,12 @@ fn initialize(t: &mut Transition<'_>, initial: Initialize) {
     }
     state.locks.skip_tokens(initial.first_token);
     let first_token = state.locks.next_token();
-    (state.cluster).initialize(initial.global_prefix, initial.members, first_token);
+    (state.cluster).initialize(
+        initial.global_prefix,
+        initial.members,
+        first_token,
+        initial.level,
+    );
     if initial.hold_off_ms > 0 {
         let hold_off_ms = initial.hold_off_ms.min(LEASE_MS_MAX);
         state.hold_off = state.hold_off.clone().restored(state.now_ms, hold_off_ms);

@@ -126,7 +126,7 @@ pub(super) enum What {
 pub(super) fn info(number: u8) -> NodeInfo {
     NodeInfo {
         peer: format!("a:{}", number % 4),
-        level: number % 3,
+        level: number % 4,
         ..NodeInfo::default()
     }
 }
@@ -145,6 +145,7 @@ fn named_action(what: &What) -> Option<Action> {
                 peer: info(node).peer,
             };
             Action::Initialize(Initialize {
+                level: 2 + (number >> 6 & 1),
                 global_prefix: "p".to_owned(),
                 members: (1..=3).map(|node| (node.into(), member(node))).collect(),
                 first_token: u64::from(number % 4) << 50,
@@ -410,7 +411,7 @@ pub(super) fn action(what: &What) -> Action {
             replaces: replaces.map(|old| u64::from(old % 8)),
         }),
         What::RemoveMember(node) => Action::RemoveMember(u64::from(node % 8)),
-        What::RaiseLevel(level) => Action::RaiseLevel(level % 3),
+        What::RaiseLevel(level) => Action::RaiseLevel(level % 4),
         What::AddApiKey(key, of) => Action::AddApiKey {
             hash: hash(key),
             identity: identity(of),

@@ -8,9 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
 use crate::claim::{Claim, ClaimOptions, Lifetime};
-use crate::command::{Acquire, Action, Extend, Release, Resume};
+use crate::command::{Acquire, Action, Extend, Initialize, Release, Resume};
 use crate::key_set::LockKeys;
-use crate::level::{ClusterVersion, LEVEL_MIN};
+use crate::level::{ClusterVersion, LEVEL_2, LEVEL_3, LEVEL_MIN};
 use crate::session::{SessionCommand, SessionStep};
 
 /// The tuple length passed to serde: at least the field count of any action. Not written to disk.
@@ -59,6 +59,7 @@ enum Tag {
     AdmitName,
     JoinMember,
     NameMember,
+    InitializeAt,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -73,6 +74,7 @@ impl Action {
     /// Returns the lowest cluster version whose log may contain this action.
     pub fn level(&self) -> ClusterVersion {
         let needs_version_2 = match self {
+            Self::Initialize(initial) => return initial.level.max(LEVEL_2),
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
@@ -89,14 +91,13 @@ impl Action {
             | Self::KeepSessions(_)
             | Self::CloseSession(_)
             | Self::EndHoldOff
-            | Self::Initialize(_)
             | Self::AdmitName { .. }
             | Self::JoinMember(_)
             | Self::NameMember { .. }
             | Self::SetLimit(_) => true,
             _ => false,
         };
-        if needs_version_2 { 2 } else { LEVEL_MIN }
+        if needs_version_2 { LEVEL_2 } else { LEVEL_MIN }
     }
 }
 
@@ -164,7 +165,14 @@ impl Serialize for Action {
             }
             Self::EndAudit { event, outcome } => (Tag::EndAudit, event, outcome).serialize(s),
             Self::ReserveNode { token } => (Tag::ReserveNode, token).serialize(s),
-            Self::Initialize(value) => (Tag::Initialize, value).serialize(s),
+            Self::Initialize(i) => {
+                let fields = (&i.global_prefix, &i.members, i.first_token, i.hold_off_ms);
+                if i.level < LEVEL_3 {
+                    (Tag::Initialize, fields).serialize(s)
+                } else {
+                    (Tag::InitializeAt, i.level, fields).serialize(s)
+                }
+            }
             Self::AdmitName { name, role } => (Tag::AdmitName, name, role).serialize(s),
             Self::JoinMember(value) => (Tag::JoinMember, value).serialize(s),
             Self::NameMember { node, name } => (Tag::NameMember, node, name).serialize(s),
@@ -229,6 +237,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
         f.write_str("an action")
     }
 
+    #[allow(clippy::too_many_lines, reason = "one arm for each layout")]
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Action, A::Error> {
         let f = &mut fields;
         let tag = next(f)?;
@@ -313,7 +322,13 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 outcome: next(f)?,
             },
             Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
-            Tag::Initialize => Action::Initialize(next(f)?),
+            Tag::Initialize | Tag::InitializeAt => Action::Initialize(Initialize {
+                level: next_if(matches!(tag, Tag::InitializeAt), f)?.unwrap_or(LEVEL_2),
+                global_prefix: next(f)?,
+                members: next(f)?,
+                first_token: next(f)?,
+                hold_off_ms: next(f)?,
+            }),
             Tag::AdmitName => Action::AdmitName {
                 name: next(f)?,
                 role: next(f)?,

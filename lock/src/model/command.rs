@@ -180,9 +180,9 @@ pub enum Action {
     CloseSession(CloseSession),
     /// Resumes grants that a restore has paused. Has no effect if grants are not paused.
     EndHoldOff,
-    /// Sets the initial configuration of a new cluster, and raises it to cluster version 2. This is
-    /// the only action of that version that a table at version 1 accepts. Ignored once the cluster
-    /// is bootstrapped.
+    /// Sets the initial configuration and the cluster version of a new cluster. This is the only
+    /// action of a higher version that a table at version 1 accepts. Ignored once the cluster is
+    /// bootstrapped.
     Initialize(Initialize),
     /// Admits a name, so that an empty node can join under it, or withdraws the admission.
     AdmitName {

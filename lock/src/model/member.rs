@@ -91,8 +91,10 @@ pub struct ChangeMember {
 }
 
 /// The initial state of a new cluster, for [`crate::command::Action::Initialize`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Initialize {
+    /// The cluster version to start at. A value below 2 counts as 2.
+    pub level: u8,
     /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
     pub global_prefix: String,
     /// The initial voters, up to [`crate::limits::MEMBERS_MAX`].

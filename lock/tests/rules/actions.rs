@@ -91,6 +91,7 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
         peer: format!("{word}:2"),
     };
     Ok(Initialize {
+        level: u8::try_from(line.option("level", 2)?).unwrap(),
         global_prefix: line.word(1)?.to_owned(),
         members: (1..).zip(line.words[2..].iter().map(member)).collect(),
         first_token: line.option("first", 1)?,

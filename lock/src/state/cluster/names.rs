@@ -17,9 +17,10 @@ impl Cluster {
         global_prefix: String,
         members: BTreeMap<NodeId, InitialMember>,
         first_token: u64,
+        level: u8,
     ) {
         self.bootstrap(global_prefix, members.keys().copied().collect());
-        self.settings.level = self.settings.level.max(LEVEL_2);
+        self.settings.level = self.settings.level.max(level).max(LEVEL_2);
         self.roster_mut().first_token = first_token;
         for (node, InitialMember { name, peer }) in members {
             let Some(mut member) = self.members.get(&node).cloned() else {

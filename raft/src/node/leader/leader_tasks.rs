@@ -11,6 +11,7 @@ use std::time::Duration;
 use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
+use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Member;
 use evermind_lock::names::IdentityId;
 use evermind_lock::table::LockTable;
@@ -233,7 +234,9 @@ impl LeaderTasks {
             let (name, peer) = (member.name.clone(), member.peer.clone());
             (member.node, InitialMember { name, peer })
         });
+        let older = self.state.peers.older_than(LEVEL_MAX);
         let action = Action::Initialize(Initialize {
+            level: older.map_or(LEVEL_MAX, |(_, level)| level),
             global_prefix: plan.global_prefix.clone(),
             members: members.collect(),
             first_token: plan.first_token,

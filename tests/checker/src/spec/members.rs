@@ -181,7 +181,7 @@ impl Model {
             initial.global_prefix,
             &initial.members.keys().copied().collect(),
         );
-        self.level = self.level.max(2);
+        self.level = self.level.max(initial.level).max(2);
         self.tokens = self.tokens.max(initial.first_token.clamp(1, TOKEN_MAX) - 1);
         self.roster.first_token = self.tokens + 1;
         for (node, given) in initial.members {

@@ -11,6 +11,7 @@ mod writer;
 use evermind_checker::records::difference;
 use evermind_checker::spec::Model;
 use evermind_checker::stored::TableState;
+use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, LockTable};
@@ -30,6 +31,8 @@ struct Setup {
     reload_every: u64,
     /// True if actions may use options that the cluster version lacks.
     ignores_version: bool,
+    /// The cluster version to which the history upgrades, if it does.
+    level: u8,
 }
 
 fn compare(plans: &[Planned], setup: Setup, reached: &mut Reached) -> Result<(), TestCaseError> {
@@ -114,7 +117,8 @@ fn setup() -> impl Strategy<Value = Setup> {
         3 => (1..6_u32, 1..3_u32).prop_map(budget),
         1 => (6..100_u32, 3..30_u32).prop_map(budget),
     ];
-    (budget, 20..200_u64).prop_map(|(budget, reload_every)| Setup {
+    (budget, 20..200_u64, 2..=LEVEL_MAX).prop_map(|(budget, reload_every, level)| Setup {
+        level,
         budget,
         reload_every,
         ignores_version: false,
@@ -134,8 +138,8 @@ proptest! {
     }
 
     #[test]
-    fn the_table_agrees_at_version_2(plans in vec(planned(), 1..200), setup in setup()) {
-        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
+    fn the_table_agrees_from_version_2(plans in vec(planned(), 1..200), setup in setup()) {
+        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
     }
 
     #[test]
@@ -145,17 +149,17 @@ proptest! {
         setup in setup(),
     ) {
         let at = at.index(plans.len());
-        compare(&history(plans, Some(at)), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((at, setup.level))), setup, &mut Reached::new())?;
     }
 
     #[test]
     fn the_table_agrees_on_names(plans in renamed(), setup in setup()) {
-        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
     }
 
     #[test]
     fn the_table_agrees_in_a_crowd(plans in crowded(), setup in setup()) {
-        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
     }
 }
 
@@ -169,6 +173,6 @@ proptest! {
 
     #[test]
     fn the_table_agrees_during_a_backlog(plans in flooded(), setup in setup()) {
-        compare(&history(plans, Some(0)), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
     }
 }

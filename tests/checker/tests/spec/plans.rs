@@ -345,13 +345,13 @@ impl Planned {
     }
 }
 
-/// Adds the API keys, and raises the cluster version before step `upgrade_at`, if that is given.
+/// Adds the API keys, and raises the cluster version if `upgrade` gives a step and a version.
 ///
 /// Keys 1, 2 and 6 are the operator's, for three identities. Keys 3 to 5 belong to three licences,
 /// two of which have a limit. The upgrade adds three keys with the `force` permission for the first
 /// identity, two of them with a prefix.
-pub(crate) fn history(mut plans: Vec<Planned>, upgrade_at: Option<usize>) -> Vec<Planned> {
-    if let Some(at) = upgrade_at {
+pub(crate) fn history(mut plans: Vec<Planned>, upgrade: Option<(usize, u8)>) -> Vec<Planned> {
+    if let Some((at, level)) = upgrade {
         // A member of an older release would prevent the upgrade.
         for plan in &mut plans[..at] {
             if matches!(
@@ -362,7 +362,7 @@ pub(crate) fn history(mut plans: Vec<Planned>, upgrade_at: Option<usize>) -> Vec
             }
         }
         let upgrade = [
-            What::Level(2),
+            What::Level(level),
             What::CreateLimitedKey(0, 21, Some(0), true, None),
             What::CreateLimitedKey(0, 22, Some(3), true, None),
             What::CreateLimitedKey(0, 23, None, true, None),

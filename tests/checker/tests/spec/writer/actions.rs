@@ -280,6 +280,7 @@ impl Writer {
                     (node, InitialMember { name, peer })
                 };
                 Action::Initialize(Initialize {
+                    level: 2 + u8::from(first_token == 2),
                     global_prefix: "Named".to_owned(),
                     members: (1..).zip(names).map(member).collect(),
                     first_token,
