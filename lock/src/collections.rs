@@ -7,11 +7,13 @@
 //! - `ChunkedMap`: a deadline queue, for entries that are mostly added at the end.
 //! - `CowVec`: the requests of a waiter, which a change of the waiter's other fields does not copy.
 //! - `FairQueue`: a deadline queue for each tenant, so that tenants can take turns.
+//! - `FairDeadlines`: a `ChunkedMap` for each tenant, for the far more numerous plain leases.
 
 mod adaptive_map;
 mod chunked_map;
 mod cow_map;
 mod cow_vec;
+mod fair_deadlines;
 mod fair_queue;
 
 pub(crate) use adaptive_map::AdaptiveMap;
@@ -21,4 +23,5 @@ pub use cow_map::HashKey;
 pub(crate) use cow_map::SHARDS;
 pub(crate) use cow_map::{CowMap, ShardKey};
 pub(crate) use cow_vec::CowVec;
+pub(crate) use fair_deadlines::FairDeadlines;
 pub(crate) use fair_queue::FairQueue;

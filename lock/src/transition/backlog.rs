@@ -1,11 +1,13 @@
 //! Processes overdue expiries and grants in batches, within the work budget of an entry.
 //!
 //! Urgent work, which a waiting client depends on, comes first. From cluster version 2, identities
-//! take turns, so that the backlog of one tenant does not delay the others.
+//! take turns, so that the backlog of one tenant does not delay the others. From version 3 the
+//! turns cover all expiries, and urgent work comes first only within an identity: an expiry that no
+//! waiter depends on still has watchers.
 
 use super::Transition;
 use crate::ids::SessionId;
-use crate::level::LEVEL_2;
+use crate::level::{LEVEL_2, LEVEL_3};
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::names::{IdentityId, Key, Resource};
 use crate::state::State;
@@ -16,6 +18,13 @@ fn resource(identity: &IdentityId, key: &Key) -> Resource {
         identity: identity.clone(),
         key: key.clone(),
     }
+}
+
+/// One step of the backlog.
+enum Work {
+    Lock(Due),
+    /// Removes the next claim of a session that has ended, or else the session.
+    Session(SessionId),
 }
 
 impl State {
@@ -55,6 +64,52 @@ impl State {
             .cloned()
             .collect()
     }
+
+    /// Returns the earliest overdue expiry that no client is waiting for, given that nothing is
+    /// urgent. Searches only `identity`, or all identities if it is `None`.
+    #[inline]
+    fn routine(&self, identity: Option<&IdentityId>) -> Option<Work> {
+        let index = &self.locks.index;
+        let session = self.sessions.index.ends.due(identity, self.now_ms);
+        let before_ms = session.map_or(self.now_ms, |(_, ms, _)| ms);
+        let ticket = index.tickets.due(identity, before_ms);
+        let before_ms = ticket.map_or(before_ms, |(_, (ms, _), _)| ms);
+        if let Some((identity, (_, token), key)) = index.uncontended.due(identity, before_ms) {
+            Some(Work::Lock(Due::Lease(resource(identity, key), token)))
+        } else if let Some((identity, (_, ticket), key)) = ticket {
+            Some(Work::Lock(Due::Wait(resource(identity, key), ticket)))
+        } else {
+            session.map(|(.., id)| Work::Session(*id))
+        }
+    }
+
+    /// Returns the tenants with any overdue grant or expiry. May contain duplicates.
+    fn due_identities(&self) -> Vec<IdentityId> {
+        let index = &self.locks.index;
+        let routine = (self
+            .sessions
+            .index
+            .ends
+            .due_groups(self.now_ms, TURNS_PER_ROUND_MAX))
+        .chain(index.tickets.due_groups(self.now_ms, TURNS_PER_ROUND_MAX))
+        .chain(
+            index
+                .uncontended
+                .due_groups(self.now_ms, TURNS_PER_ROUND_MAX),
+        );
+        let mut identities = self.urgent_identities();
+        identities.extend(routine.cloned());
+        identities
+    }
+
+    /// Returns `true` if the routine backlog consists of the leases of a single identity.
+    #[inline]
+    fn has_one_backlog(&self) -> bool {
+        let index = &self.locks.index;
+        !(index.uncontended.has_more_due_groups(1, self.now_ms)
+            || index.tickets.has_more_due_groups(0, self.now_ms)
+            || self.has_over_session(None))
+    }
 }
 
 /// The tenants not yet served in the current round of round-robin cleanup, in reverse order.
@@ -89,36 +144,33 @@ impl Transition<'_> {
     pub(crate) fn expire_all_due(&mut self) {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
-        let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
+        let mut round = Round::default();
+        let mut sessions = Round::default();
+        let mut copied = Vec::new();
         // One piece of work can use up the budget, so half of the entries start with a cancelled
         // request. The parity of the bits is independent of the identity that starts a round.
         let mut is_round_over =
             self.state.level() >= LEVEL_2 && self.log_index.count_ones().is_multiple_of(2);
         while self.budget > 0 {
             self.state.index_contentions();
-            // Cancelled requests get one turn after each round, and all turns if nothing is urgent.
+            // Cancelled requests get one turn after each round, and all turns if there is none.
             if std::mem::take(&mut is_round_over) && self.end_cancelled_request() {
                 continue;
             }
-            if let Some(due) = self.next_urgent(&mut urgent) {
-                is_round_over = urgent.0.is_empty() && self.state.level() >= LEVEL_2;
-                self.process(due, &mut copied);
+            if let Some(work) = self.next_in_turn(&mut round) {
+                is_round_over = round.0.is_empty() && self.state.level() >= LEVEL_2;
+                self.perform(work, &mut copied);
                 continue;
             }
             if self.end_cancelled_request() {
                 continue;
             }
             // The remaining work changes no outcome.
-            let (state, now_ms) = (&*self.state, self.now_ms());
-            if let Some(id) = self.next_over_session(&mut sessions) {
-                if let Some(due) = state.sessions.next_claim(id) {
-                    self.process(due, &mut copied);
-                } else {
-                    self.state.remove_session(id);
-                    self.spend();
-                }
-            } else if let Some(due) = state.locks.index.due_uncontended(now_ms) {
-                self.process(due, &mut copied);
+            let now_ms = self.now_ms();
+            if self.state.level() < LEVEL_3
+                && let Some(work) = self.next_routine_before_version_3(&mut sessions)
+            {
+                self.perform(work, &mut copied);
             } else if let Some(work) = self.state.requests.remove_expired(now_ms) {
                 let work = u32::try_from(work).unwrap_or(u32::MAX);
                 self.budget = self.budget.saturating_sub(work);
@@ -155,6 +207,40 @@ impl Transition<'_> {
     }
 
     #[inline]
+    fn next_in_turn(&self, round: &mut Round) -> Option<Work> {
+        let state = &*self.state;
+        if state.level() < LEVEL_3 {
+            return self.next_urgent(round).map(Work::Lock);
+        }
+        if state.urgent(None).is_none() {
+            let first = state.routine(None)?;
+            // A round of one identity has the same result, at a higher cost.
+            if round.0.is_empty() && state.has_one_backlog() {
+                return Some(first);
+            }
+        }
+        round.next(
+            self.log_index,
+            || state.due_identities(),
+            |id| {
+                let urgent = state.urgent(Some(id)).map(Work::Lock);
+                urgent.or_else(|| state.routine(Some(id)))
+            },
+        )
+    }
+
+    /// Returns ended sessions first, then disconnected waiters, then leases.
+    fn next_routine_before_version_3(&self, sessions: &mut Round) -> Option<Work> {
+        if let Some(id) = self.next_over_session(sessions) {
+            return Some(Work::Session(id));
+        }
+        match self.state.locks.index.tickets.due(None, self.now_ms()) {
+            Some((id, (_, ticket), key)) => Some(Work::Lock(Due::Wait(resource(id, key), ticket))),
+            None => self.state.routine(None),
+        }
+    }
+
+    #[inline]
     fn next_urgent(&self, round: &mut Round) -> Option<Due> {
         let state = &*self.state;
         let first = state.urgent(None)?;
@@ -173,6 +259,21 @@ impl Transition<'_> {
         round.next(self.log_index, identities, |id| {
             Some(*ends.due(Some(id), now_ms)?.2)
         })
+    }
+
+    #[inline]
+    fn perform(&mut self, work: Work, copied: &mut Vec<Resource>) {
+        match work {
+            Work::Lock(due) => self.process(due, copied),
+            Work::Session(id) => {
+                if let Some(due) = self.state.sessions.next_claim(id) {
+                    self.process(due, copied);
+                } else {
+                    self.state.remove_session(id);
+                    self.spend();
+                }
+            }
+        }
     }
 
     /// Performs one overdue grant or expiry. The first change to a lock with many holders may have

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::lock::{Lock, SharedLock};
 use super::usage::{Usage, Usages};
-use crate::collections::{ChunkedMap, CowMap, FairQueue};
+use crate::collections::{CowMap, FairDeadlines, FairQueue};
 use crate::names::{IdentityId, Key, Resource};
 
 /// A per-tenant queue of lock work, ordered by deadline, on which a client's response depends. Each
@@ -22,9 +22,9 @@ pub(crate) struct Index {
     /// The waiters that can be granted their locks now. They are due at once, so deadlines are 0.
     pub(crate) grantable: LockQueue,
     /// The earliest lease expiry of each lock that has no connected waiter.
-    uncontended: ChunkedMap<Resource>,
+    pub(crate) uncontended: FairDeadlines<IdentityId, Key>,
     /// Disconnected waiters, ordered by the time at which they lose their queue position.
-    tickets: ChunkedMap<Resource>,
+    pub(crate) tickets: FairDeadlines<IdentityId, Key>,
     /// Maps the ticket of each multi-key waiter to the keys that it could take now: the keys that
     /// are free and have this waiter first in their queue.
     ready: BTreeMap<u64, BTreeSet<Key>>,
@@ -94,7 +94,7 @@ impl Index {
         let Resource { identity, key } = resource;
         match indexed.lease {
             None => {}
-            Some((at, false)) => self.uncontended.insert(at, resource.clone()),
+            Some((at, false)) => self.uncontended.insert(identity, at, key.clone()),
             Some(((ms, token), true)) => self.contended.insert(identity, ms, (token, key.clone())),
         }
         match indexed.grantable {
@@ -114,7 +114,7 @@ impl Index {
         let Resource { identity, key } = resource;
         match indexed.lease {
             None => {}
-            Some((at, false)) => drop(self.uncontended.remove(&at)),
+            Some((at, false)) => self.uncontended.remove(identity, at),
             Some(((ms, token), true)) => {
                 _ = self.contended.remove(identity, ms, (token, key.clone()));
             }
@@ -143,7 +143,11 @@ impl Index {
     ) {
         (self.waits).insert(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
-            self.tickets.insert((expires_ms, ticket), resource.clone());
+            self.tickets.insert(
+                &resource.identity,
+                (expires_ms, ticket),
+                resource.key.clone(),
+            );
         }
     }
 
@@ -155,7 +159,8 @@ impl Index {
     ) {
         (self.waits).remove(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
-            self.tickets.remove(&(expires_ms, ticket));
+            self.tickets
+                .remove(&resource.identity, (expires_ms, ticket));
         }
     }
 
@@ -172,25 +177,9 @@ impl Index {
         }
     }
 
-    /// Returns an expired item that no client is waiting for. Disconnected waiters come first, then
-    /// leases on locks that have no connected waiter.
-    pub(crate) fn due_uncontended(&self, now_ms: u64) -> Option<Due> {
-        first_due(&self.tickets, now_ms, Due::Wait)
-            .or_else(|| first_due(&self.uncontended, now_ms, Due::Lease))
-    }
-
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
         let urgent = [&self.waits, &self.contended].map(|queue| Some(queue.first(None)?.1));
-        let others = [&self.tickets, &self.uncontended].map(|queue| Some(queue.first()?.0.0));
+        let others = [&self.tickets, &self.uncontended].map(FairDeadlines::first_deadline_ms);
         urgent.into_iter().chain(others).flatten().min()
     }
-}
-
-fn first_due(
-    deadlines: &ChunkedMap<Resource>,
-    now_ms: u64,
-    due: fn(Resource, u64) -> Due,
-) -> Option<Due> {
-    let ((deadline_ms, number), resource) = deadlines.first()?;
-    (deadline_ms < now_ms).then(|| due(resource.clone(), number))
 }

@@ -120,7 +120,8 @@ impl Model {
     }
 
     /// The next work that a waiting client may depend on. Grants come first. From cluster version
-    /// 2, the rest follows in the order of time.
+    /// 2, the rest follows in the order of time. From version 3, an identity without such work uses
+    /// its turn for its earliest other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
         let grants = self.to_grant.values();
         let grants = grants.map(|lock| (&lock.identity, 0, Work::Grant(lock.clone())));
@@ -136,30 +137,39 @@ impl Model {
             let [grant, wait, session, lease] = queues.each_ref().map(|all| first_of(all, None));
             return Some(grant.or(session).or(wait).or(lease)?.1.clone());
         }
-        self.take_turn(round, &queues)
+        if self.level < 3 {
+            return self.take_turn(round, &[&queues]);
+        }
+        let others = [
+            self.session_queue(),
+            self.lock_queue(Ends::Position, Work::Wait),
+            self.lock_queue(Ends::Lease, Work::Lease),
+        ];
+        self.take_turn(round, &[&queues, &others])
     }
 
     fn next_of_sessions(&self, round: &mut Round) -> Option<Work> {
-        self.take_turn(round, &[self.session_queue()])
+        self.take_turn(round, &[&[self.session_queue()]])
     }
 
     /// The earliest work of the next identity that has any. A new round is ordered by name, and
-    /// starts at a position given by the log index.
-    fn take_turn(&self, round: &mut Round, queues: &[Queue<'_>]) -> Option<Work> {
-        if queues.iter().all(Vec::is_empty) {
+    /// starts at a position given by the log index. `ranks` has the queues by falling priority.
+    fn take_turn(&self, round: &mut Round, ranks: &[&[Queue<'_>]]) -> Option<Work> {
+        let queues = || ranks.iter().copied().flatten();
+        if queues().all(Vec::is_empty) {
             return None;
         }
         loop {
             while let Some(identity) = round.pop_front() {
-                let firsts = queues
-                    .iter()
-                    .filter_map(|all| first_of(all, Some(&identity)));
-                if let Some((_, work)) = firsts.min_by_key(|(last_ms, _)| *last_ms) {
-                    return Some(work.clone());
+                for rank in ranks {
+                    let firsts = rank.iter().filter_map(|all| first_of(all, Some(&identity)));
+                    if let Some((_, work)) = firsts.min_by_key(|(last_ms, _)| *last_ms) {
+                        return Some(work.clone());
+                    }
                 }
             }
             let mut identities = BTreeSet::new();
-            for queue in queues {
+            for queue in queues() {
                 let mut seen = BTreeSet::new();
                 let earliest = queue.iter().filter(|(identity, ..)| seen.insert(*identity));
                 identities.extend(earliest.take(TURNS_MAX).map(|(identity, ..)| *identity));
