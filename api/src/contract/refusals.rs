@@ -368,6 +368,10 @@ fn limit(which: Limit) -> String {
             "`Idempotency-Key` or `Evermind-Operation` values per waiting uuid",
             limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX as u64,
         ),
+        Limit::RequestRecords => (
+            "requests remembered for retries of an identity with a quota",
+            limits::REQUEST_RECORDS_MIN,
+        ),
         Limit::Clients => (
             "Evermind-Clients of one identity",
             limits::CLIENTS_PER_IDENTITY_MAX as u64,
@@ -423,6 +427,7 @@ fn limit_advice(which: Limit) -> &'static str {
         | Limit::PinnedLimits
         | Limit::Descriptions
         | Limit::ApiKeys => "; the limit is lower once a tenant has used its share of the cluster",
+        Limit::RequestRecords => "; the limit grows with the quota",
         Limit::IdempotencyKeysPerWaiter => ": settle the earlier operations of this wait",
         _ => "",
     }

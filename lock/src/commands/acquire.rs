@@ -126,6 +126,7 @@ fn look_up_current(
             t,
             caller,
             OperationKind::Acquire,
+            None,
             acquire.idempotency.clone(),
         )
     };

@@ -4,9 +4,11 @@ use crate::command::Idempotency;
 use crate::ids::KeyId;
 use crate::key_set::LockKeys;
 use crate::key_terms::Permission;
+use crate::level::LEVEL_3;
 use crate::names::{Holder, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
+use crate::state::State;
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
@@ -24,11 +26,36 @@ pub(super) fn authorize(
     Ok(caller)
 }
 
+/// Returns `true` if the caller's identity has all the deduplication records that its quotas allow.
+/// The limit is doubled for the extend of a holder or waiter, and tripled for its release, so that
+/// other requests cannot cost a client its lock.
+fn is_capped(
+    state: &State,
+    caller: &Caller,
+    operation: OperationKind,
+    claim: Option<(&Resource, &Holder)>,
+) -> bool {
+    let count = state.requests.count_of(&caller.identity) as u128;
+    let max = state.accounts.request_records_max(&caller.identity);
+    let exists = |(resource, holder)| {
+        let lock = state.locks.get(resource);
+        lock.is_some_and(|lock| lock.grants.of(holder).is_some() || lock.queue.of(holder).is_some())
+    };
+    let factor = if operation == OperationKind::Release {
+        3
+    } else {
+        2
+    };
+    count >= max && (count >= factor * max || !claim.is_some_and(exists))
+}
+
+/// Looks up the deduplication record of a request. `claim` is the target of an extend or release.
 #[inline]
 pub(super) fn look_up(
     t: &mut Transition<'_>,
     caller: &Caller,
     operation: OperationKind,
+    claim: Option<(&Resource, &Holder)>,
     idempotency: Option<Idempotency>,
 ) -> Result<Lookup, Refusal> {
     let Some(idempotency) = idempotency else {
@@ -36,7 +63,9 @@ pub(super) fn look_up(
     };
     let (level, now_ms) = (t.state.level(), t.now_ms());
     let scope = (&caller.identity, caller.prefix.as_ref());
-    (t.state.requests).look_up(scope, operation, idempotency, level, now_ms)
+    let is_capped =
+        caller.has_quota && level >= LEVEL_3 && is_capped(t.state, caller, operation, claim);
+    (t.state.requests).look_up(scope, operation, idempotency, is_capped, level, now_ms)
 }
 
 pub(super) struct HolderRequest<'a> {
@@ -62,7 +91,8 @@ pub(super) fn run_once(
         // One key is enough to name a multi-key claim.
         caller.check_keys(t.state.keys_of(&resource, request.holder))?;
     }
-    let lookup = look_up(t, &caller, request.kind, idempotency)?;
+    let claim = Some((&resource, request.holder));
+    let lookup = look_up(t, &caller, request.kind, claim, idempotency)?;
     let run = |t: &mut Transition<'_>| {
         if (t.state).has_other_keys(&resource, request.holder, request.keys) {
             return Err(Refusal::NotOwner);

@@ -32,7 +32,7 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             ttl_ms,
             description,
             idempotency,
-        } => match look_up(t, &caller, OperationKind::OpenSession, idempotency)? {
+        } => match look_up(t, &caller, OperationKind::OpenSession, None, idempotency)? {
             Lookup::New(slot) => {
                 let identity = caller.identity.clone();
                 let session = Session::new(identity, command.caller, ttl_ms, description, now_ms);

@@ -170,6 +170,14 @@ impl Licence {
         }
     }
 
+    /// Returns the attempts per period: 0 if the licence is revoked, `u64::MAX` if it is unlimited.
+    pub(crate) fn allowance(&self) -> u64 {
+        match self.revoked_ms {
+            Some(_) => 0,
+            None => self.limit.unwrap_or(u64::MAX),
+        }
+    }
+
     pub(crate) fn has_quota_left(&self, attempts: u32, wall_ms: u64) -> bool {
         let attempts = u64::from(attempts);
         self.limit.is_none_or(|limit| {

@@ -46,6 +46,12 @@ pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
 pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum operations stored for deduplication, summed over all clients that use sequence numbers.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
+/// Deduplication records (idempotency keys, clients and their operations) that an identity may have
+/// whatever its quota, from cluster version 3.
+pub const REQUEST_RECORDS_MIN: u64 = 8_192;
+/// Further deduplication records for each attempt in an identity's quotas: enough for an acquire
+/// and a release, each by a new client.
+pub const REQUEST_RECORDS_PER_ATTEMPT: u64 = 4;
 /// The log counts as idle if its entries are more than this many ms apart. Idle time does not count
 /// towards [`CLIENT_OPENING_MS`], the time limit for applying a client's first request.
 pub const LOG_GAP_MS: u64 = 3_000;

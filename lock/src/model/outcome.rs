@@ -339,6 +339,9 @@ pub enum Limit {
     /// An API key that is restricted to a prefix has too many sessions. Such a key may open a
     /// session only while it has fewer sessions than its tenant has unused session slots.
     SessionsPerApiKey,
+    /// The deduplication records that an identity's quotas allow: see
+    /// [`crate::limits::REQUEST_RECORDS_MIN`].
+    RequestRecords,
 }
 
 /// An effect of a log entry on an earlier acquire request that is still waiting.

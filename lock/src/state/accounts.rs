@@ -7,7 +7,10 @@ use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_set::KeySet;
 use crate::key_terms::{KeyTerms, Permission};
 use crate::licence::{ApiKey, ApiKeyView, FoundKey, FoundLicence, Licence, LicenceView};
-use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX};
+use crate::limits::{
+    API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, LAST_USE_EVERY_MS, LICENCES_MAX, REQUEST_RECORDS_MIN,
+    REQUEST_RECORDS_PER_ATTEMPT,
+};
 use crate::metering::Bill;
 use crate::names::{IdentityId, Key};
 use crate::outcome::{Missing, Refusal};
@@ -41,6 +44,7 @@ pub(crate) struct Caller {
     pub(crate) identity: IdentityId,
     /// The prefix that every lock key of this API key must have, if any.
     pub(crate) prefix: Option<Key>,
+    pub(crate) has_quota: bool,
 }
 
 impl Caller {
@@ -131,6 +135,7 @@ impl Accounts {
             licence: known.licence,
             identity: licence.identity.clone(),
             prefix,
+            has_quota: licence.limit.is_some(),
         };
         // Recorded rarely: each change is a record for the next checkpoint.
         if known
@@ -151,6 +156,12 @@ impl Accounts {
         let known = self.index.keys.get(&key)?;
         let licence = self.licences.get(&known.licence)?;
         Some(&licence.identity)
+    }
+
+    /// Returns the number of deduplication records that the quotas of an identity allow.
+    pub(crate) fn request_records_max(&self, identity: &IdentityId) -> u128 {
+        let attempts = self.index.allowances.get(identity).copied().unwrap_or(0);
+        u128::from(REQUEST_RECORDS_MIN) + attempts * u128::from(REQUEST_RECORDS_PER_ATTEMPT)
     }
 
     /// Checks that the licence has enough quota left for the first attempt of an acquire. Always

@@ -31,12 +31,19 @@ impl Requests {
         }
     }
 
-    /// Looks up a request that was sent with an API key of this `identity` and `prefix`.
+    /// Returns the number of an identity's idempotency keys, clients, and operations of clients.
+    pub(crate) fn count_of(&self, identity: &IdentityId) -> usize {
+        self.keys.count_of(identity) + self.clients.count_of(identity)
+    }
+
+    /// Looks up a request that was sent with an API key of this `identity` and `prefix`. If
+    /// `is_capped`, a request that needs a new record is refused.
     pub(crate) fn look_up(
         &mut self,
         (identity, prefix): (&IdentityId, Option<&Key>),
         operation: OperationKind,
         request: Idempotency,
+        is_capped: bool,
         level: ClusterVersion,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
@@ -48,11 +55,19 @@ impl Requests {
                     key,
                 };
                 let id = self.keys.id_of(id, prefix, level);
-                self.keys.look_up(id, request.fingerprint, level, now_ms)
+                self.keys
+                    .look_up(id, request.fingerprint, is_capped, level, now_ms)
             }
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
-                clients.look_up(identity, &operation, request.fingerprint, level, now_ms)
+                clients.look_up(
+                    identity,
+                    &operation,
+                    request.fingerprint,
+                    is_capped,
+                    level,
+                    now_ms,
+                )
             }
         }
     }

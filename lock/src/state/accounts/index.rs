@@ -17,6 +17,8 @@ pub(super) struct Index {
     pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
     /// The API keys of each licence, in ascending order.
     pub(super) keys_of: BTreeMap<LicenceId, Vec<KeyId>>,
+    /// The sum of [`Licence::allowance`] over the licences of each identity.
+    pub(super) allowances: BTreeMap<IdentityId, u128>,
     /// Hashes of deleted API keys, so that the node configuration cannot add them again.
     pub(super) deleted: BTreeSet<KeyHash>,
     /// Active licences with an expiry date, as pairs of expiry and id.
@@ -86,7 +88,14 @@ impl Index {
         Some(known)
     }
 
+    /// Accounts for a change of a licence whose allowance was `before`.
+    pub(super) fn change_allowance(&mut self, licence: &Licence, before: u64) {
+        let sum = self.allowances.entry(licence.identity.clone()).or_default();
+        *sum = *sum + u128::from(licence.allowance()) - u128::from(before);
+    }
+
     pub(super) fn add_licence(&mut self, id: LicenceId, licence: &Licence, wall_ms: u64) {
+        self.change_allowance(licence, 0);
         match licence.key {
             Some(key) => self.by_key.insert(key, id),
             None => self.built_in.insert(licence.identity.clone(), id),

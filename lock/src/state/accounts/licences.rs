@@ -87,7 +87,9 @@ impl Accounts {
             licence.name = name;
         }
         if let Some(limit) = update.limit {
+            let before = licence.allowance();
             licence.limit = limit.map(|limit| limit.min(ALLOWANCE_MAX));
+            self.index.change_allowance(licence, before);
         }
         if let Some(expires_ms) = update.expires_ms {
             let before = std::mem::replace(&mut licence.expires_ms, expires_ms);
@@ -124,7 +126,9 @@ impl Accounts {
         if licence.revoked_ms.is_some() {
             return Ok(Vec::new());
         }
+        let before = licence.allowance();
         licence.revoked_ms = Some(wall_ms);
+        self.index.change_allowance(licence, before);
         if let Some(expires_ms) = licence.expires_ms {
             self.index.expiries.remove(&(expires_ms, id.0));
         }

@@ -113,6 +113,11 @@ impl Clients {
         &self.records
     }
 
+    /// Returns the number of an identity's clients plus their stored operations.
+    pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
+        self.index.clients.own(identity) + self.index.operations.own(identity)
+    }
+
     pub(crate) fn next_number(&self) -> u64 {
         self.next_number
     }
@@ -153,6 +158,7 @@ impl Clients {
         identity: &IdentityId,
         operation: &ClientOperation,
         fingerprint: [u8; 16],
+        is_capped: bool,
         level: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
@@ -164,6 +170,9 @@ impl Clients {
         //    been applied, and its outcome deleted.
         let known = self.records.get(&client);
         if known.is_none_or(|record| record.is_forgotten(now_ms)) {
+            if is_capped && operation.opened_ms.is_some() {
+                return Err(Refusal::LimitReached(Limit::RequestRecords));
+            }
             self.open(&client, operation.opened_ms, level, now_ms)?;
         }
         // 2. Look among its operations.
@@ -179,6 +188,7 @@ impl Clients {
             }
             Some(Found::Answered(answer)) => return Ok(Lookup::Answered(answer)),
             Some(Found::Paid(attempts)) => attempts,
+            None if is_capped => return Err(Refusal::LimitReached(Limit::RequestRecords)),
             None => 0,
         };
         Ok(Lookup::New(Some(RequestSlot {

@@ -10,7 +10,7 @@ use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::level::LEVEL_2;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
-use crate::names::Key;
+use crate::names::{IdentityId, Key};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
 use crate::state::changed::Changed;
@@ -102,10 +102,15 @@ impl IdempotencyRecords {
         })
     }
 
+    pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
+        self.index.shares.own(identity)
+    }
+
     pub(super) fn look_up(
         &self,
         id: DedupId,
         fingerprint: [u8; 16],
+        is_capped: bool,
         level: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
@@ -123,6 +128,7 @@ impl IdempotencyRecords {
             None if (self.index.shares).is_used_up(id.identity(), IDEMPOTENCY_KEYS_MAX, level) => {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
+            None if is_capped => return Err(Refusal::LimitReached(Limit::RequestRecords)),
             None => 0,
         };
         Ok(Lookup::New(Some(RequestSlot {
@@ -251,7 +257,7 @@ mod tests {
             identity: IdentityId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
         });
-        records.look_up(id, [0; 16], LEVEL_2, 0).err()
+        records.look_up(id, [0; 16], false, LEVEL_2, 0).err()
     }
 
     #[test]

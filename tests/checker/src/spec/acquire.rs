@@ -139,11 +139,11 @@ impl Model {
             self.clean_holders(&resource);
         }
         let idempotency = acquire.idempotency.as_ref();
-        let mut lookup = self.look_up(&caller, OperationKind::Acquire, idempotency)?;
+        let mut lookup = self.look_up(&caller, OperationKind::Acquire, false, idempotency)?;
         // A retry may belong to another uuid's wait, which may have timed out.
         if let Lookup::Known(KeptState::Open { resource, holder }) = &lookup {
             self.process_due(resource, holder);
-            lookup = self.look_up(&caller, OperationKind::Acquire, idempotency)?;
+            lookup = self.look_up(&caller, OperationKind::Acquire, false, idempotency)?;
         }
         // A new cluster grants nothing while leases of a lost one may be valid.
         if self.now_ms < self.hold_off_until_ms {

@@ -64,7 +64,9 @@ impl Model {
         let own = self.terms_of(&resource, holder);
         let named = own.and_then(|terms| terms.keys.as_ref());
         caller.check_prefix(named).map_err(no)?;
-        let lookup = self.look_up(&caller, operation, idempotency).map_err(no)?;
+        let lookup = self
+            .look_up(&caller, operation, own.is_some(), idempotency)
+            .map_err(no)?;
         let new = match lookup {
             Lookup::None => None,
             Lookup::New(new) => Some(new),

@@ -13,7 +13,9 @@ use sha2::{Digest as _, Sha256};
 
 use super::licences::Caller;
 use super::limits::shares::usage;
-use super::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
+use super::limits::{
+    IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS, REQUEST_RECORDS_MIN, REQUEST_RECORDS_PER_ATTEMPT,
+};
 use super::{Ends, Model, Subject};
 use crate::records::{IdempotencyRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
 
@@ -111,11 +113,37 @@ impl Model {
         }
     }
 
-    /// Looks up the deduplication state of a request.
+    /// Returns `true` if the quotas of an identity allow no further record for a request.
+    fn is_capped(&self, identity: &IdentityId, operation: OperationKind, has_claim: bool) -> bool {
+        let own = self
+            .licences
+            .values()
+            .filter(|licence| licence.identity == *identity && licence.revoked_ms.is_none());
+        let quota: Option<u128> = own.map(|licence| licence.limit.map(u128::from)).sum();
+        let Some(quota) = quota.filter(|_| self.level >= 3) else {
+            return false;
+        };
+        let factor = match operation {
+            OperationKind::Extend if has_claim => 2,
+            OperationKind::Release if has_claim => 3,
+            _ => 1,
+        };
+        let max = factor * (REQUEST_RECORDS_MIN + REQUEST_RECORDS_PER_ATTEMPT * quota);
+        let clients = self.clients.iter();
+        let clients = clients.map(|(key, record)| (&key.identity, 1 + record.operations.len()));
+        let (of_clients, _) = usage(identity, clients);
+        let is_full = |keys: usize| (keys + of_clients) as u128 >= max;
+        // The first test only saves time.
+        is_full(self.idempotency.len()) && is_full(self.key_usage(identity).0)
+    }
+
+    /// Looks up the deduplication state of a request. `has_claim` is true for the extend or release
+    /// of a holder or waiter.
     pub(super) fn look_up(
         &mut self,
         caller: &Caller,
         operation: OperationKind,
+        has_claim: bool,
         idempotency: Option<&Idempotency>,
     ) -> Result<Lookup, Refusal> {
         self.repeated = false;
@@ -124,6 +152,7 @@ impl Model {
         };
         let fingerprint = *fingerprint;
         let identity = caller.identity.clone();
+        let is_capped = self.is_capped(&identity, operation, has_claim);
         let (place, known) = match name {
             Name::Key(key) => {
                 let id = match self.digest_of(caller, operation, key) {
@@ -138,12 +167,13 @@ impl Model {
                     identity,
                     client: operation.client,
                 };
-                let known = self.look_up_client(&client, operation, fingerprint)?;
+                let known = self.look_up_client(&client, operation, fingerprint, is_capped)?;
                 let place = Place::Client(client, operation.sequence, operation.closes);
                 (place, known)
             }
         };
         let credit = match known {
+            None if is_capped => return Err(Refusal::LimitReached(Limit::RequestRecords)),
             None => 0,
             Some(KeptState::Paid { attempts }) => attempts,
             Some(state) => {
@@ -176,14 +206,19 @@ impl Model {
         }
     }
 
-    fn has_no_room_for_key(&self, identity: &IdentityId) -> bool {
+    /// The numbers of idempotency keys of an identity, and of all.
+    fn key_usage(&self, identity: &IdentityId) -> (usize, usize) {
         let uses = self.idempotency.keys().filter_map(|id| match id {
             RecordKey::Idempotency(id) => Some((&id.identity, 1)),
             RecordKey::IdempotencyDigest(id) => Some((&id.identity, 1)),
             _ => None,
         });
+        usage(identity, uses)
+    }
+
+    fn has_no_room_for_key(&self, identity: &IdentityId) -> bool {
         self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX / 2
-            && self.is_used_up(usage(identity, uses), IDEMPOTENCY_KEYS_MAX)
+            && self.is_used_up(self.key_usage(identity), IDEMPOTENCY_KEYS_MAX)
     }
 
     /// Stores an outcome for retries, except for a refusal that was not an attempt.

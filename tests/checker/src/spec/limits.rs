@@ -17,6 +17,9 @@ pub(super) const IDEMPOTENCY_KEYS_PER_WAITER_MAX: usize = 4;
 pub(super) const CLIENT_SILENCE_MS: u64 = 60_000;
 /// Maximum age of a client's first request when it is applied.
 pub(super) const CLIENT_OPENING_MS: u64 = 10_000;
+/// The deduplication records of an identity with a quota of 0, and those for each attempt.
+pub(super) const REQUEST_RECORDS_MIN: u128 = 8_192;
+pub(super) const REQUEST_RECORDS_PER_ATTEMPT: u128 = 4;
 /// Unsettled operations per client.
 pub(super) const CLIENT_OPERATIONS_MAX: usize = 1_024;
 /// Waiting operations per client.

@@ -56,7 +56,12 @@ impl Model {
                 ttl_ms,
                 description,
                 idempotency,
-            } => match self.look_up(&caller, OperationKind::OpenSession, idempotency.as_ref())? {
+            } => match self.look_up(
+                &caller,
+                OperationKind::OpenSession,
+                false,
+                idempotency.as_ref(),
+            )? {
                 Lookup::None => self.open(&caller, id, *ttl_ms, description)?,
                 Lookup::New(new) => {
                     self.open(&caller, id, *ttl_ms, description)?;

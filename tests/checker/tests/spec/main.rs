@@ -6,6 +6,7 @@
 mod coverage;
 mod key_expiry;
 mod plans;
+mod request_records;
 mod writer;
 
 use evermind_checker::records::difference;

@@ -118,6 +118,10 @@ const EXEMPT: &[(&str, &str)] = &[
         "lock/tests/scripts/dedup/operations",
     ),
     ("LimitReached PinnedLimits", BOUNDS),
+    (
+        "LimitReached RequestRecords",
+        "tests/checker/tests/spec/request_records.rs",
+    ),
     ("LimitReached Sessions", BOUNDS),
     ("LimitReached SessionsPerApiKey", TENANTS),
     ("LimitReached Waiters", POOLS),

@@ -42,8 +42,8 @@ pub fn coverage_names() -> Vec<&'static str> {
         names!("refused LimitReached", Limit:
             ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup
             ClientOperations Clients Descriptions IdempotencyKeys IdempotencyKeysPerWaiter Licences
-            Locks LocksPerIdentity Members OpenOperations PinnedLimits Sessions SessionsPerApiKey
-            Waiters WaitersPerIdentity WaitersPerResource),
+            Locks LocksPerIdentity Members OpenOperations PinnedLimits RequestRecords Sessions
+            SessionsPerApiKey Waiters WaitersPerIdentity WaitersPerResource),
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
         names!("refused Member", MemberRefusal:

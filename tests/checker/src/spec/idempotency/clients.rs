@@ -116,10 +116,14 @@ impl Model {
         client: &ClientKey,
         operation: &ClientOperation,
         fingerprint: [u8; 16],
+        is_capped: bool,
     ) -> Result<Option<KeptState>, Refusal> {
         let now_ms = self.now_ms;
         let record = self.clients.get(client);
         if record.is_none_or(|record| self.is_silent(record)) {
+            if is_capped && operation.opened_ms.is_some() {
+                return Err(Refusal::LimitReached(Limit::RequestRecords));
+            }
             // The client may have been registered and have expired while this request was in
             // flight. While the log had no entries, its node's cluster time stood still.
             let (from_ms, until_ms) = self.log_gap;
