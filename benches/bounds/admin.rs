@@ -5,8 +5,8 @@ use evermind_lock::command::{
 };
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::limits::{
-    API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
-    KEYS_PER_REQUEST_MAX, MEMBERS_MAX,
+    API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
+    KEYS_PER_REQUEST_MAX, LICENCES_MAX, MEMBERS_MAX,
 };
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::AuditText;
@@ -222,6 +222,23 @@ pub(crate) fn remove_member(w: &mut World) -> Action {
     let leave = change_member(w);
     w.must(leave);
     Action::RemoveMember(LAST_NODE)
+}
+
+/// Nearly the most licences and API keys expire in this entry, and become valid again.
+pub(crate) fn rewind_date(w: &mut World) -> Action {
+    // The backlog needs tenants too.
+    for _ in 0..LICENCES_MAX - 256 {
+        let identity = w.identity();
+        let expires_ms = w.scattered_ms();
+        let create = w.new_licence(identity, Some(expires_ms));
+        let secret = create.key;
+        w.must(Action::CreateLicence(create));
+        for _ in 0..API_KEYS_MAX / LICENCES_MAX {
+            let expires_ms = w.scattered_ms();
+            w.api_key(secret, Some(expires_ms)).unwrap();
+        }
+    }
+    Action::RewindDate(0)
 }
 
 pub(crate) fn end_hold_off(_: &mut World) -> Action {

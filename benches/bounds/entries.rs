@@ -73,6 +73,7 @@ cases! {
     Action::DeleteApiKeyById { .. } => admin::delete_api_key_by_id;
     Action::BeginAudit(_) => admin::begin_audit;
     Action::EndAudit { .. } => admin::end_audit;
+    Action::RewindDate(_) => admin::rewind_date;
     Action::EndHoldOff => admin::end_hold_off;
     Action::Bootstrap { .. } => admin::bootstrap_cluster;
     Action::Initialize(_) => admin::initialize_cluster;

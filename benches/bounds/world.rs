@@ -1,4 +1,4 @@
-//! A lock table at cluster version 2, and the commands that fill it.
+//! A lock table at the newest cluster version, and the commands that fill it.
 
 use evermind_lock::command::{
     Acquire, Action, Claim, ClientId, ClientOperation, Command, CreateLicence, Description,

@@ -77,6 +77,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
         Action::UpdateLicence(update) => accounts::update_licence(t, update)?,
+        Action::RewindDate(wall_ms) => accounts::rewind_date(t, wall_ms)?,
         Action::RevokeLicence(id) => accounts::revoke_licence(t, id)?,
         Action::DeleteApiKey { licence, hash } => accounts::delete_api_key(t, &licence, hash)?,
         Action::DeleteApiKeyById { licence, key } => accounts::delete_by_id(t, licence, key)?,

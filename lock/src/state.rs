@@ -26,6 +26,7 @@ use crate::collections::HashKey;
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
 use crate::level::{ClusterVersion, LEVEL_2};
+use crate::lineage::Lineage;
 use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
@@ -44,7 +45,7 @@ mod shares;
 pub(crate) struct State {
     /// Cluster time, in ms. Never decreases.
     pub(crate) now_ms: u64,
-    /// The latest wall-clock time in any applied log entry, in ms since 1970.
+    /// The cluster's date, in ms since 1970: see [`crate::table::LockTable::wall_ms`].
     pub(crate) wall_ms: u64,
     pub(crate) locks: Locks,
     pub(crate) attachments: Attachments,
@@ -53,6 +54,7 @@ pub(crate) struct State {
     pub(crate) accounts: Accounts,
     pub(crate) revocations: Revocations,
     pub(crate) cluster: Cluster,
+    pub(crate) lineage: Lineage,
     pub(crate) hold_off: HoldOff,
     pub(crate) audit_log: AuditLog,
     pub(crate) descriptions: Descriptions,
@@ -104,6 +106,7 @@ impl State {
             accounts: Accounts::new(hash_key),
             revocations: Revocations::default(),
             cluster: Cluster::default(),
+            lineage: Lineage::default(),
             hold_off: HoldOff::default(),
             audit_log: AuditLog::new(hash_key),
             descriptions: Descriptions::new(hash_key),

@@ -82,6 +82,9 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub cluster_id: String,
+    /// The ids of up to 16 clusters that this cluster has succeeded. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<String>,
     /// The node's current Raft role.
     #[cfg_attr(feature = "openapi", schema(schema_with = NodeRole::schema))]
     pub role: NodeRole,
@@ -126,6 +129,10 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,
+    /// The cluster's date, by which licences and API keys expire, in ms since 1970. It advances only
+    /// with log entries, so it lags in an idle cluster. Absent up to release 0.2.0.
+    #[serde(default)]
+    pub date_ms: u64,
     /// True if a write to the node's data directory has been pending for 3 s or longer. Such a node
     /// is not ready and does not act as leader.
     #[serde(default)]

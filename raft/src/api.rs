@@ -6,6 +6,9 @@ use evermind_lock::command::NodeId;
 pub use evermind_lock::member::Role as WantedRole;
 use evermind_lock::names::NodeName;
 
+/// The time by which the cluster's date may be ahead of the clocks before it is set back, in ms.
+pub const DATE_TOLERANCE_MS: u64 = 60_000;
+
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consistency {
@@ -79,6 +82,8 @@ pub struct ClusterStatus {
     pub applied_index: u64,
     /// A prefix for displaying lock names. It is not part of any lock key.
     pub global_prefix: String,
+    /// The short ids of the clusters that this cluster has succeeded.
+    pub ancestors: Vec<u32>,
     /// The cluster version, which selects the formats in use: see [`evermind_lock::level`].
     pub level: u8,
     /// True during joint consensus, when commits need a majority of both the old and the new voters
@@ -88,6 +93,8 @@ pub struct ClusterStatus {
     pub timing: &'static str,
     /// Time until new locks are granted again after a restore from backup; otherwise zero.
     pub hold_off: Duration,
+    /// The cluster's date as of the last applied entry, in ms since 1970.
+    pub date_ms: u64,
     /// True if a write to this node's data directory has been pending for 3 s or longer.
     pub disk_stalled: bool,
 }

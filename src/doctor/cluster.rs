@@ -5,8 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use evermind_client::{Client, ClusterInfo, Code, ConnectError, Endpoint, Error, MemberInfo};
 use evermind_client::{LOOKUP_TIMEOUT, Resolver};
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::level::{LEVEL_3, LEVEL_MAX};
 use evermind_process::exit::Failure;
+use evermind_raft::api::DATE_TOLERANCE_MS;
 use futures_util::future::join_all;
 
 use super::finding::{Finding, Severity};
@@ -63,6 +64,7 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
     }
     if let Some(newest) = known.max_by_key(|info| (info.term, info.applied_index)) {
         findings.push(versions(newest, &views));
+        findings.extend(date(newest));
         findings.push(names(newest, is_node).await);
     }
     findings.extend(clocks(&client).await);
@@ -216,6 +218,25 @@ async fn names(cluster: &ClusterInfo, is_node: bool) -> Finding {
             "add the name to DNS or /etc/hosts, or start that node with another --advertise-http and --advertise-peer",
         ),
     }
+}
+
+/// Fails the check if the cluster's date, by which licences and API keys expire, is in the future.
+fn date(cluster: &ClusterInfo) -> Option<Finding> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().ok()?;
+    let ahead = Duration::from_millis(cluster.date_ms).saturating_sub(now);
+    if ahead <= Duration::from_millis(DATE_TOLERANCE_MS) {
+        return None;
+    }
+    let ahead = humantime::format_duration(Duration::from_secs(ahead.as_secs()));
+    let message = format!(
+        "the cluster's date is {ahead} ahead of this machine's clock, so licences and API keys expire early"
+    );
+    let hint = if cluster.level < LEVEL_3 {
+        "correct the clocks, and run `evermind cluster upgrade`; the cluster then sets its date back"
+    } else {
+        "correct the clocks; the cluster sets its date back once the leader and a majority of the voters agree"
+    };
+    Some(Finding::error("date", message, hint))
 }
 
 /// Checks clock skew. Licence and API key expiry depend on the nodes' clocks; leases do not.

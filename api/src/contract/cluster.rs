@@ -4,11 +4,12 @@ use data_encoding::HEXLOWER;
 use evermind_lock::audit;
 use evermind_lock::command::{AuditId, NodeId};
 use evermind_lock::limits::{LEASE_MS_MAX, MEMBERS_MAX};
+use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX};
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_protocol::{
-    AuditEvent, BackupStatus, Bootstrapped, ClusterInfo, JoinTokenRequest, MemberInfo,
-    MemberRequest, NodeRole, PendingName, WantedRole,
+    AuditEvent, BackupStatus, Bootstrapped, ClusterIdentity, ClusterInfo, JoinTokenRequest,
+    MemberInfo, MemberRequest, NodeRole, PendingName, WantedRole,
 };
 use evermind_raft::api::{self as raft, ClusterStatus};
 use serde::{Deserialize, Deserializer};
@@ -75,6 +76,28 @@ pub(crate) struct BootstrapQuery {
     pub(crate) members: Vec<String>,
     #[serde(default, rename = "holdOff", deserialize_with = "hold_off")]
     pub(crate) hold_off_ms: Option<u64>,
+    #[serde(default, deserialize_with = "ancestors::<_, false>")]
+    pub(crate) ancestors: Vec<Ancestor>,
+    #[serde(default, deserialize_with = "ancestors::<_, true>")]
+    pub(crate) supersede: Vec<Ancestor>,
+}
+
+fn ancestors<'de, D: Deserializer<'de>, const IS_NAMED: bool>(
+    input: D,
+) -> Result<Vec<Ancestor>, D::Error> {
+    let expected = format!("1 to {GIVEN_ANCESTORS_MAX} cluster ids, separated by commas");
+    let ancestor = |text: &str| {
+        let ClusterIdentity { id, first_token } = text.parse().ok()?;
+        Some(Ancestor {
+            id,
+            first_token,
+            is_named: IS_NAMED,
+        })
+    };
+    parameter(input, &expected, |text| {
+        let all: Vec<_> = text.split(',').map(ancestor).collect::<Option<_>>()?;
+        (all.len() <= GIVEN_ANCESTORS_MAX).then_some(all)
+    })
 }
 
 fn addresses<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
@@ -159,6 +182,11 @@ pub(crate) fn cluster_info(
         members: members.collect(),
         pending_names: status.pending.iter().map(pending_name).collect(),
         voter_sets: status.voter_sets.clone(),
+        ancestors: status
+            .ancestors
+            .iter()
+            .map(|id| format!("{id:08x}"))
+            .collect(),
         applied_index: status.applied_index,
         global_prefix: status.global_prefix.clone(),
         level: status.level,
@@ -168,6 +196,7 @@ pub(crate) fn cluster_info(
         timing: status.timing.to_owned(),
         disk_stalled: status.disk_stalled,
         backups: Some(backups),
+        date_ms: status.date_ms,
         hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
     }
 }

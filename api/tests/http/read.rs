@@ -154,7 +154,7 @@ async fn the_cluster() {
             }],
             "pendingNames": [], "voterSets": [[1]],
             "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
-            "timing": "lan", "holdOffMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
+            "timing": "lan", "holdOffMs": 0, "dateMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
             "backups": {"intervalMs": 0, "ageMs": null, "failing": false},
         })
     );

@@ -135,7 +135,7 @@ fn node_name(number: u8) -> NodeName {
     NodeName::new(&format!("n{}", number % 4)).expect("a name")
 }
 
-/// Returns the action on names that a step selects with a number from 128. These actions have no
+/// Returns the newer action that a step selects with a number from 128. These actions have no
 /// variants of their own, because a new variant changes the meaning of every input in the corpus.
 fn named_action(what: &What) -> Option<Action> {
     Some(match *what {
@@ -165,6 +165,7 @@ fn named_action(what: &What) -> Option<Action> {
             node: u64::from(number % 8),
             name: node_name(number / 8),
         },
+        What::RaiseLevel(number @ 208..) => Action::RewindDate(1 << (number - 208)),
         What::RaiseLevel(128..) => Action::EndHoldOff,
         _ => return None,
     })

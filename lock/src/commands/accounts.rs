@@ -3,7 +3,7 @@
 use crate::command::UpdateLicence;
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::names::IdentityId;
-use crate::outcome::{Refusal, RevokeReason};
+use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::transition::Transition;
 
 type Result = std::result::Result<(), Refusal>;
@@ -18,6 +18,20 @@ pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> R
     t.state.accounts.update(update)?;
     // The new date may have passed.
     t.revoke_expired_keys();
+    Ok(())
+}
+
+pub(super) fn rewind_date(t: &mut Transition<'_>, wall_ms: u64) -> Result {
+    let state = &mut *t.state;
+    if wall_ms >= state.wall_ms {
+        return Ok(());
+    }
+    // As with a renewal, a pending cancellation would also end new waits of a key that is valid again.
+    if !state.revocations.is_empty() {
+        return Err(Refusal::LimitReached(Limit::Cleanup));
+    }
+    state.accounts.rewind(state.wall_ms, wall_ms);
+    state.wall_ms = wall_ms;
     Ok(())
 }
 

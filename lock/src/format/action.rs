@@ -60,6 +60,7 @@ enum Tag {
     JoinMember,
     NameMember,
     InitializeAt,
+    RewindDate,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -75,6 +76,7 @@ impl Action {
     pub fn level(&self) -> ClusterVersion {
         let needs_version_2 = match self {
             Self::Initialize(initial) => return initial.level.max(LEVEL_2),
+            Self::RewindDate(_) => return LEVEL_3,
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
@@ -148,6 +150,7 @@ impl Serialize for Action {
             Self::BeginAudit(value) => (Tag::BeginAudit, value).serialize(s),
             Self::ForceRelease(value) => (Tag::ForceRelease, value).serialize(s),
             Self::EvictWaiter(value) => (Tag::EvictWaiter, value).serialize(s),
+            Self::RewindDate(value) => (Tag::RewindDate, value).serialize(s),
             Self::SetLimit(value) => (Tag::SetLimit, value).serialize(s),
             Self::KeepSessions(value) => (Tag::KeepSessions, value).serialize(s),
             Self::CloseSession(value) => (Tag::CloseSession, value).serialize(s),
@@ -294,6 +297,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::BeginAudit => Action::BeginAudit(next(f)?),
             Tag::ForceRelease => Action::ForceRelease(next(f)?),
             Tag::EvictWaiter => Action::EvictWaiter(next(f)?),
+            Tag::RewindDate => Action::RewindDate(next(f)?),
             Tag::SetLimit => Action::SetLimit(next(f)?),
             Tag::KeepSessions => Action::KeepSessions(next(f)?),
             Tag::CloseSession => Action::CloseSession(next(f)?),

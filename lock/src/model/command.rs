@@ -202,6 +202,10 @@ pub enum Action {
         /// The member's name.
         name: NodeName,
     },
+    /// Sets the cluster's date back to this time, in ms since 1970, after wrong clocks moved it
+    /// ahead. Licences and API keys that expire after that time are valid again. A later time than
+    /// the cluster's date has no effect.
+    RewindDate(u64),
 }
 
 impl Action {
@@ -241,6 +245,7 @@ impl Action {
             Action::AdmitName { .. } => "admit-name",
             Action::JoinMember(_) => "join-member",
             Action::NameMember { .. } => "name-member",
+            Action::RewindDate(_) => "rewind-date",
         }
     }
 

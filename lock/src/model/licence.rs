@@ -80,6 +80,20 @@ impl Usage {
         self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms)
     }
 
+    /// Returns `true` if the current month begins after `wall_ms`, because the date was set back.
+    fn is_ahead(&self, wall_ms: u64) -> bool {
+        wall_ms < self.start_ms && self.end_ms.is_some()
+    }
+
+    /// Returns to the month that contains `wall_ms`. The usage of later months counts towards it.
+    #[cold]
+    fn rewind(&mut self, wall_ms: u64) {
+        (self.start_ms, self.end_ms) = month(wall_ms);
+        while let Some(later) = self.past.pop_if(|past| past.start_ms >= self.start_ms) {
+            self.used = self.used.saturating_add(later.used);
+        }
+    }
+
     /// Returns the usage as of `wall_ms`, rolled over to a new period if necessary.
     pub(crate) fn at(&self, wall_ms: u64) -> Self {
         let mut usage = self.clone();
@@ -87,8 +101,11 @@ impl Usage {
         usage
     }
 
-    /// Rolls over to the period that contains `wall_ms`, if the current period has ended.
+    /// Moves to the period that contains `wall_ms`.
     fn advance(&mut self, wall_ms: u64) {
+        if self.is_ahead(wall_ms) {
+            self.rewind(wall_ms);
+        }
         if !self.is_over(wall_ms) {
             return;
         }
@@ -183,6 +200,8 @@ impl Licence {
         self.limit.is_none_or(|limit| {
             let used = if self.usage.is_over(wall_ms) {
                 0
+            } else if self.usage.is_ahead(wall_ms) {
+                self.usage.at(wall_ms).used
             } else {
                 self.usage.used
             };

@@ -140,7 +140,7 @@ impl Accounts {
         // Recorded rarely: each change is a record for the next checkpoint.
         if known
             .used_ms
-            .is_none_or(|ms| wall_ms.saturating_sub(ms) >= LAST_USE_EVERY_MS)
+            .is_none_or(|ms| wall_ms.abs_diff(ms) >= LAST_USE_EVERY_MS)
         {
             known.used_ms = Some(wall_ms);
             let hash = known.hash;

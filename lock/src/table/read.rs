@@ -39,7 +39,8 @@ impl LockTable {
         self.state.now_ms
     }
 
-    /// Returns the latest wall-clock time in any applied entry, in ms since 1970; 0 if none.
+    /// Returns the cluster's date, in ms since 1970: the latest wall-clock time of the entries since
+    /// the last [`crate::command::Action::RewindDate`]. 0 before the first entry.
     pub fn wall_ms(&self) -> u64 {
         self.state.wall_ms
     }

@@ -167,6 +167,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             node: line.number(1)?,
             incarnation: line.number(2)?,
         },
+        "rewind-date" => Action::RewindDate(line.number(1)?),
         "expire" => Action::Expire,
         "end-hold-off" => Action::EndHoldOff,
         "bootstrap" => Action::Bootstrap {

@@ -2,4 +2,5 @@
 
 pub(super) mod clock;
 pub(super) mod cluster_clock;
-mod wall_clock;
+pub(super) mod rewind;
+pub(super) mod wall_clock;

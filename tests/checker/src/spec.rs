@@ -307,6 +307,7 @@ impl Model {
                 self.hold_off_until_ms = self.hold_off_until_ms.min(self.now_ms);
                 Outcome::Done
             }
+            (Action::RewindDate(wall_ms), _) => self.rewind_date(wall_ms),
             (Action::RaiseLevel(level), _) => self.raise_level(level),
             (Action::AddApiKey { hash, identity }, _) => self.add_configured_key(hash, identity),
             (Action::CreateLicence(create), _) => self.create_licence(create),

@@ -31,6 +31,9 @@ use crate::trace::Trace;
 use crate::world::World;
 use crate::world::layout::Layout;
 
+/// The error of all wall clocks in a seed with a wrong date: more than the cluster tolerates.
+const AHEAD_MS: i64 = 120_000;
+
 /// Duration of the fault phase with three nodes, in simulated time.
 const TROUBLE_US: u64 = 25_000_000;
 /// Duration of the fault phase in long seeds: longer than an `Idempotency-Key` is retained.
@@ -128,6 +131,8 @@ struct Run {
     healed_at_us: Option<u64>,
     stay_us: u64,
     trouble_us: u64,
+    /// True if all wall clocks are ahead for a part of the time with faults.
+    has_wrong_date: bool,
 }
 
 /// Runs the simulation for one seed, and checks it.
@@ -143,6 +148,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let chaos = Chaos::new(rng.named("chaos"), layout);
     let names = Names::start(&mut world, &chaos, &rng.named("names"));
     let mut run = Run {
+        has_wrong_date: !chaos.is_peaceful() && seed.is_multiple_of(3),
         world,
         chaos,
         names,
@@ -239,7 +245,18 @@ impl Run {
     }
 
     fn trouble(&mut self) -> Result<(), String> {
+        let mut are_clocks_ahead = false;
         while self.world.now_us() < self.trouble_us {
+            // The cluster adopts the wrong date, and must set it back afterwards.
+            let is_time = self.has_wrong_date && self.world.now_us() * 8 / self.trouble_us == 4;
+            if std::mem::replace(&mut are_clocks_ahead, is_time) != is_time {
+                for place in self.world.places.values() {
+                    place
+                        .host
+                        .clock()
+                        .set_wall_off_ms(if is_time { AHEAD_MS } else { 0 });
+                }
+            }
             self.world.tick();
             self.chaos.tick(&mut self.world)?;
             self.live.tick(&self.world);

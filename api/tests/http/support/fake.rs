@@ -305,6 +305,7 @@ impl Backend for Fake {
             joint: false,
             timing: "lan",
             hold_off: Duration::ZERO,
+            date_ms: 0,
             disk_stalled: false,
         };
         NodeStatus {

@@ -136,6 +136,29 @@ impl Accounts {
         Ok(self.keys_of(id))
     }
 
+    /// Puts the licences and API keys that are valid again back into the expiry index, when the date
+    /// goes back from `from_ms` to `to_ms`. Changes no record: usage follows at its next charge.
+    pub(crate) fn rewind(&mut self, from_ms: u64, to_ms: u64) {
+        let licences = self
+            .licences
+            .iter()
+            .filter(|(_, licence)| licence.revoked_ms.is_none());
+        let licences = licences.filter_map(|(id, licence)| Some((licence.expires_ms?, id.0)));
+        let keys = self.key_terms.iter();
+        let keys = keys.filter_map(|(id, terms)| Some((terms.expires_ms?, id.0)));
+        for (index, mut expiries) in [
+            (&mut self.index.expiries, licences.collect::<Vec<_>>()),
+            (&mut self.index.key_expiries, keys.collect()),
+        ] {
+            expiries.retain(|(ms, _)| to_ms < *ms && *ms <= from_ms);
+            // Insertions in order have fewer cache misses.
+            expiries.sort_unstable();
+            for at in expiries {
+                index.insert(at, ());
+            }
+        }
+    }
+
     /// Returns `true` if the expiry index has a licence or an API key that has expired.
     #[inline]
     pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {

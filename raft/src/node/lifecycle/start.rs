@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use evermind_lock::command::{MemberReport, NodeId};
+use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
+use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::{
     CheckpointTask, Checkpointer, SledTables, SnapshotStore, StateMachine, StateMachineHandle,
@@ -28,6 +30,7 @@ use crate::node::membership::{members, own_name};
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::state::NodeState;
+use crate::node::time::rewind;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::lanes::Lanes;
 use crate::node::writes::operation_tracker::ProposerQueue;
@@ -79,6 +82,11 @@ impl Node {
         let id = dir.node();
         let table = storage.state_machine.handle();
         check_certificate(&config, id, table.read(|t| t.member_name(id).cloned()))?;
+        let is_drill = table.read(|table| table.lineage().is_drill);
+        if is_drill {
+            isolate(&mut config);
+        }
+        let is_restored = is_restored(&table, storage.last);
         let addresses = first_addresses(&config, &dir, joined);
         let (state, queue) = node_state(&dir, &environment, timing, table, addresses.clone());
         let _ = storage.observer.0.set(Arc::clone(&state));
@@ -109,7 +117,7 @@ impl Node {
         });
         let bootstrap = bootstrap(&config, &dir);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
-        let server = peer::serve(endpoint, config.peer_listener, handler);
+        let server = (!is_drill).then(|| peer::serve(endpoint, config.peer_listener, handler));
         let rejoins = !config.seeds.is_empty();
         let seeds = Seeds {
             state: Arc::clone(&state),
@@ -118,7 +126,9 @@ impl Node {
             configured: config.seeds,
             join: config.join.map(|join| join.members).unwrap_or_default(),
         };
-        seeds.check_at_start(&*environment.disk, dir.path()).await?;
+        seeds
+            .check_at_start(&*environment.disk, dir.path(), is_restored, &config.waiting)
+            .await?;
         raft.run();
         let configured = config.initial_cluster.into_keys().collect();
         finish_bootstrap(&raft, &storage.log, configured, &mut dir, &environment).await?;
@@ -163,7 +173,7 @@ impl Node {
                 executor: Arc::clone(&environment.executor),
                 listings: Arc::default(),
                 resources: Resources {
-                    server: Mutex::new(Some(server)),
+                    server: Mutex::new(server),
                     background,
                     checkpoints,
                     log: storage.log,
@@ -174,6 +184,25 @@ impl Node {
             }),
         })
     }
+}
+
+/// Removes all addresses of other nodes from the settings of a drill.
+fn isolate(config: &mut NodeConfig) {
+    tracing::warn!(
+        "this cluster is a drill: it has no peers, and refuses the API keys of its backup"
+    );
+    config.seeds.clear();
+    config.initial_cluster.clear();
+    config.join = None;
+}
+
+/// Returns `true` if the node was restored and has not served yet. `last` is its last log entry.
+fn is_restored(table: &StateMachineHandle, last: Option<LogIdRecord>) -> bool {
+    // The first leader records its own data directory at once.
+    let is_unused = |table: &LockTable| {
+        !table.lineage().is_empty() && table.members().all(|member| member.disk.is_none())
+    };
+    table.read(is_unused) && table.progress().last_applied.map(Into::into) == last
 }
 
 fn node_state(
@@ -278,6 +307,7 @@ fn start_cluster_tasks(
         Arc::clone(&state),
         raft.clone(),
     ));
+    background.spawn(rewind::run(Arc::clone(&state), raft.clone(), peers.clone()));
     background.spawn(tasks::backoff::run(raft.clone(), peers.clone()));
     let reachability = Reachability {
         state: Arc::clone(&state),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
+use evermind_lock::table::LockTable;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
@@ -146,11 +147,20 @@ impl Node {
                 .map(|set| set.iter().copied().collect())
                 .collect(),
             applied_index: self.applied_index(),
+            ancestors: state.table.read(|table| {
+                table
+                    .lineage()
+                    .ancestors
+                    .iter()
+                    .map(|ancestor| ancestor.id)
+                    .collect()
+            }),
             global_prefix,
             level,
             joint: membership.membership().get_joint_config().len() > 1,
             timing: self.inner.timing,
             hold_off: Duration::from_millis(hold_off_ms),
+            date_ms: state.table.read(LockTable::wall_ms),
             disk_stalled,
         }
     }

@@ -1,8 +1,9 @@
 //! The wall-clock date in log entries. Only licence dates and usage periods depend on it.
 //!
-//! The table's date never goes back, so one machine with a wrong clock could expire every licence
-//! permanently. A machine's date is therefore limited by the last applied date plus the monotonic
-//! time since then.
+//! Timestamps only move the table's date forward, so one machine with a wrong clock could expire
+//! every licence. A machine's date is therefore limited by the highest applied date plus the
+//! monotonic time since then. The limit stays when the date is set back ([`super::rewind`]), so that
+//! a mistaken correction is undone as soon as the clocks are right.
 
 use std::time::Duration;
 
@@ -14,6 +15,11 @@ const AHEAD_MAX_MS: u64 = 3_600_000;
 /// Limits how fast the replicated wall-clock time catches up with a machine clock that is far
 /// ahead: it gains 1 ms for every `SLEW_DIVISOR` ms that elapse (25 %).
 const SLEW_DIVISOR: u64 = 4;
+
+/// A date before this source code was written: 2026-01-01, in ms since 1970.
+const WRITTEN_MS: u64 = 1_767_225_600_000;
+
+const DAY_MS: u64 = 86_400_000;
 
 /// This node's estimate of the replicated wall-clock time, which caps the timestamps of new entries
 /// if this machine's clock is far ahead.
@@ -72,6 +78,14 @@ impl WallClock {
         let slewed = millis(since_boot.saturating_sub(at)) / SLEW_DIVISOR;
         machine_ms.min(expected_ms.saturating_add(slewed.min(AHEAD_MAX_MS)))
     }
+}
+
+/// Returns a time before this binary was built, in ms since 1970. It allows for a build machine
+/// whose clock was up to a day ahead.
+pub(crate) fn built_ms() -> u64 {
+    let seconds = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse::<u64>().ok());
+    let built_ms = seconds.unwrap_or_default().saturating_mul(1_000);
+    built_ms.saturating_sub(DAY_MS).max(WRITTEN_MS)
 }
 
 fn millis(span: Duration) -> u64 {

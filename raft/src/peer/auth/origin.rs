@@ -51,6 +51,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::Bootstrap { .. }
         | Action::Initialize(_)
         | Action::RecordMember(_)
+        | Action::RewindDate(_)
         | Action::RemoveMember(_) => Err("a leader-only action"),
         Action::KeepSessions(all) if all.len() > KEEP_ALIVES_PER_ENTRY_MAX => {
             Err("too many keep-alives")

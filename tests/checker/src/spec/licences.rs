@@ -44,13 +44,32 @@ impl UsageRecord {
         self.end_ms.is_some_and(|end_ms| end_ms <= wall_ms)
     }
 
-    /// The attempts in the period that contains `wall_ms`.
-    pub(super) fn used_at(&self, wall_ms: u64) -> u64 {
-        if self.is_over(wall_ms) { 0 } else { self.used }
+    fn is_in_future(&self, wall_ms: u64) -> bool {
+        self.end_ms.is_some() && self.start_ms > wall_ms
     }
 
-    /// Charges attempts to the period that contains `wall_ms`. Periods never go back.
+    /// The attempts in the period that contains `wall_ms`.
+    pub(super) fn used_at(&self, wall_ms: u64) -> u64 {
+        let mut usage = self.clone();
+        usage.charge(wall_ms, 0);
+        usage.used
+    }
+
+    /// Charges attempts to the period that contains `wall_ms`. That period takes over the usage of
+    /// later ones.
     fn charge(&mut self, wall_ms: u64, attempts: u64) {
+        if self.is_in_future(wall_ms) {
+            let mut current = Self::new(Period::Month, wall_ms);
+            current.used = self.used;
+            for &(start_ms, used) in &self.past {
+                if start_ms < current.start_ms {
+                    current.past.push((start_ms, used));
+                } else {
+                    current.used += used;
+                }
+            }
+            *self = current;
+        }
         if self.is_over(wall_ms) {
             if self.used > 0 {
                 self.past.push((self.start_ms, self.used));
@@ -154,7 +173,7 @@ impl Model {
     pub(super) fn record_use(&mut self, key: KeyId) {
         let wall_ms = self.wall_ms;
         if let Some((_, key)) = self.keys.get_mut(&key) {
-            let is_old = |used_ms: u64| wall_ms - used_ms >= LAST_USE_EVERY_MS;
+            let is_old = |used_ms: u64| wall_ms.abs_diff(used_ms) >= LAST_USE_EVERY_MS;
             if key.used_ms.is_none_or(is_old) {
                 key.used_ms = Some(wall_ms);
             }
@@ -173,11 +192,12 @@ impl Model {
             Some(limit)
                 if credit == 0 && usage.used_at(self.wall_ms) + u64::from(attempts) > limit =>
             {
-                let next_period_ms = if usage.is_over(self.wall_ms) {
-                    Some(calendar::month(self.wall_ms).1)
-                } else {
-                    usage.end_ms
-                };
+                let next_period_ms =
+                    if usage.is_over(self.wall_ms) || usage.is_in_future(self.wall_ms) {
+                        Some(calendar::month(self.wall_ms).1)
+                    } else {
+                        usage.end_ms
+                    };
                 Err(Refusal::QuotaExceeded {
                     limit,
                     next_period_ms,
@@ -221,6 +241,20 @@ impl Model {
                 self.spend();
             }
         }
+    }
+
+    /// Sets the date back, unless cancelled waits are still to be answered.
+    pub(super) fn rewind_date(&mut self, wall_ms: u64) -> Outcome {
+        if wall_ms < self.wall_ms {
+            if !self.revoked.is_empty() {
+                return no(Refusal::LimitReached(Limit::Cleanup));
+            }
+            self.wall_ms = wall_ms;
+            let active = self.licences.iter().filter(|(_, l)| l.is_active(wall_ms));
+            let dates = active.filter_map(|(id, licence)| Some((licence.expires_ms?, *id)));
+            self.dates = dates.collect();
+        }
+        Outcome::Done
     }
 
     fn end_waits_of_licence(&mut self, licence: LicenceId) {

@@ -18,6 +18,7 @@ fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, Clust
         joint: false,
         timing: "lan",
         hold_off: std::time::Duration::ZERO,
+        date_ms: 0,
         disk_stalled: false,
     };
     (id, 1, status)

@@ -10,15 +10,11 @@ use evermind_storage::restore::{TOKENS_PER_SECOND, default_token_floor};
 
 use super::error::BootstrapError;
 use super::waiting::BootstrapRequest;
+use crate::node::time::wall_clock::built_ms;
 use crate::peer::Surveyed;
 
 /// The clocks of the initial members must differ by less than this.
 const SKEW_MS_MAX: u64 = 60_000;
-
-/// A date before this source code was written: 2026-01-01, in ms since 1970.
-const WRITTEN_MS: u64 = 1_767_225_600_000;
-
-const DAY_MS: u64 = 86_400_000;
 
 /// The source of the initial members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,12 +150,4 @@ pub(super) fn first_token(
     Err(BootstrapError::Clock(format!(
         "fencing tokens would start at {first_token}, too close to the maximum: the clock is far ahead"
     )))
-}
-
-/// Returns a time before this binary was built, in ms since 1970. It allows for a build machine
-/// whose clock was up to a day ahead.
-fn built_ms() -> u64 {
-    let seconds = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse::<u64>().ok());
-    let built_ms = seconds.unwrap_or_default().saturating_mul(1_000);
-    built_ms.saturating_sub(DAY_MS).max(WRITTEN_MS)
 }

@@ -26,7 +26,7 @@ pub fn coverage_names() -> Vec<&'static str> {
             CloseSession CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode
             EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize JoinMember
             KeepSessions NameMember RaiseLevel Reattach RecordMember Release RemoveMember
-            ReserveNode Resume RevokeLicence Session SetLimit UpdateLicence),
+            ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet
             MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept

@@ -308,6 +308,10 @@ impl Writer {
                 replaces,
             }),
             What::Remove(node) => Action::RemoveMember(node),
+            What::RewindDate(back_ms) => {
+                self.wall_ms -= back_ms;
+                Action::RewindDate(self.wall_ms)
+            }
             What::Level(level) => Action::RaiseLevel(level),
             What::Audit(event) => self.audit(event),
         }

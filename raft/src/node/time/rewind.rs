@@ -1,0 +1,93 @@
+//! Sets the cluster's date back after wrong clocks have moved it ahead.
+//!
+//! An earlier date makes expired API keys valid again, so the leader's clock alone is not enough:
+//! the clocks of a majority of the voters must agree with it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_lock::command::{Action, Command};
+use evermind_lock::level::LEVEL_3;
+use evermind_lock::table::LockTable;
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::sleep;
+
+use super::wall_clock::built_ms;
+use crate::api::DATE_TOLERANCE_MS;
+use crate::node::consensus::Raft;
+use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::state::NodeState;
+use crate::node::writes::proposer::propose;
+use crate::peer::{PeerClient, survey_all};
+
+/// The pause between two checks doubles from the first value to the second. It starts short because
+/// a new leader may still be applying the entries with the wrong date.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Compares the cluster's date with this machine's clock whenever this node is the leader.
+pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient) {
+    let mut changes = state.leader.subscribe();
+    loop {
+        let mut pause = PAUSE_MIN;
+        while let LeaderHint::Local { term } = state.leader() {
+            correct(&state, &raft, &peers, term).await;
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) {
+    let date_ms = state.table.read(LockTable::wall_ms);
+    let clock_ms = state.clock.wall_ms();
+    if date_ms <= clock_ms.saturating_add(DATE_TOLERANCE_MS) {
+        return;
+    }
+    let hint = if state.table.read(LockTable::level) < LEVEL_3 {
+        "if the clock is correct, run `evermind cluster upgrade`, after which the date is set back"
+    } else if clock_ms < built_ms() || !is_confirmed(state, raft, peers, clock_ms).await {
+        "check the clocks; the date is set back once a majority of the voters agree with the leader"
+    } else {
+        tracing::warn!(
+            date_ms,
+            clock_ms,
+            "the cluster's date is ahead of the clocks of a majority; setting it back"
+        );
+        let command = Command {
+            operation: None,
+            action: Action::RewindDate(clock_ms),
+        };
+        propose(state, raft, term, command, |_| {}).await;
+        // Leaves time to apply the entry.
+        return sleep(PAUSE_MAX).await;
+    };
+    if state.log_throttle.allow(state.id, "date ahead") {
+        tracing::warn!(
+            date_ms,
+            clock_ms,
+            "the cluster's date is ahead of this machine's clock, so licences and API keys may expire early; hint: {hint}"
+        );
+    }
+}
+
+/// Returns `true` if the clocks of a majority of each voter set show about `clock_ms`.
+async fn is_confirmed(state: &NodeState, raft: &Raft, peers: &PeerClient, clock_ms: u64) -> bool {
+    let stored = Arc::clone(&raft.metrics().borrow_watched().membership_config);
+    let others = stored.membership().voter_ids().filter(|id| *id != state.id);
+    let addresses: Vec<_> = others.filter_map(|id| state.peers.address(id)).collect();
+    let (replies, _) = survey_all(peers.endpoint(), &addresses).await;
+    let agreeing: BTreeSet<_> = replies
+        .iter()
+        .filter(|reply| reply.survey.cluster == peers.endpoint().identity.cluster)
+        .filter(|reply| reply.survey.wall_ms.abs_diff(clock_ms) <= DATE_TOLERANCE_MS)
+        .map(|reply| reply.contact.node)
+        .chain([state.id])
+        .collect();
+    let mut sets = stored.membership().get_joint_config().iter();
+    sets.all(|voters| 2 * voters.intersection(&agreeing).count() > voters.len())
+}
