@@ -67,6 +67,18 @@ pub(crate) fn wanted_role(role: Role) -> WantedRole {
     }
 }
 
+/// The query of a request to raise the cluster version.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UpgradeQuery {
+    #[serde(default, deserialize_with = "boolean")]
+    pub(crate) force: bool,
+}
+
+fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<bool, D::Error> {
+    parameter(input, "true or false", |text| text.parse().ok())
+}
+
 /// The query of a bootstrap request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

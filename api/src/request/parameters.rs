@@ -53,9 +53,18 @@ parameters! {
             "The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas."))),
         query("holdOff", count(
             "The time in ms for which the cluster grants no new locks, up to 24 h. The default is \
-            0, or with a backup its longest recent lease."));
+            0. For a successor it is the longest recent lease in its backup, and at least 30 s.")),
+        query("ancestors", text(
+            "Up to 7 lost clusters (`ID` or `ID/FIRST`, separated by commas) whose clients move to \
+            the new cluster. The cluster of a backup is always an ancestor.")),
+        query("supersede", text(
+            "Like `ancestors`, but the nodes of these clusters stop even if they have a leader. \
+            Required if a seed does not respond."));
     Page = query("cursor", text("The `cursor` of the previous page.").min_length(Some(1))), limit();
     Limit = limit();
+    ForceUpgrade = query("force", text(
+        "Proceed although a member is down. It can then return only with the new release.")
+        .schema_type(Type::Boolean));
     Period = query("since", count("Omit the records that ended before this cluster time, in ms.")),
         query("last", count(
             "Omit the records that ended more than this many ms ago. Not allowed with `since`."));

@@ -18,18 +18,18 @@ use evermind_protocol::{JoinToken, JoinTokenRequest, LeaderRequest, MemberReques
 use evermind_raft::peer::Replaces;
 use http::{Request, Response};
 
-use self::checks::{check_majority_without, deserts};
+use self::checks::{check_all_respond, check_majority_without, deserts};
 use super::audit;
 use super::audit::{Actor, Record, Sender};
 use crate::backend::Backend;
 use crate::contract::cluster::{
-    check_node, cluster_info, join_token_terms, member_role, wanted_role,
+    UpgradeQuery, check_node, cluster_info, join_token_terms, member_role, wanted_role,
 };
 use crate::contract::dates;
 use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
-use crate::request::extract::{MemberPath, Operator};
+use crate::request::extract::{MemberPath, Operator, Query};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -193,9 +193,10 @@ pub(crate) async fn lead<B: Backend>(
 /// Finish an upgrade
 ///
 /// Raises the cluster version (`level`) to the highest version that every member supports. After
-/// that, nodes cannot be downgraded to a release that does not support it.
+/// that, nodes cannot be downgraded to a release that does not support it. Without `force`,
+/// nothing changes unless every member responds.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/admin/cluster/level", operation_id = "raiseLevel",
+    post, path = "/admin/cluster/level", operation_id = "raiseLevel", params(param::ForceUpgrade),
     responses((status = 204, description = "The cluster version is raised, or was already current")),
     extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
 ))]
@@ -203,6 +204,7 @@ pub(crate) async fn raise_level<B: Backend>(
     operator: Operator,
     sender: Sender,
     State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<UpgradeQuery>,
 ) -> Result<Response<Body>, Problem> {
     let supported = state.find_local(|table| {
         let lowest = table.members().map(|member| member.info.level).min();
@@ -211,5 +213,9 @@ pub(crate) async fn raise_level<B: Backend>(
     // If no higher version is common to all members, propose `LEVEL_MAX`, so that the refusal names
     // an outdated member.
     let level = supported.unwrap_or(LEVEL_MAX);
+    let status = state.backend.status().cluster;
+    if level > status.level && !query.force {
+        check_all_respond(&state.backend, &status).await?;
+    }
     audit::change(&state, (operator, sender), Action::RaiseLevel(level)).await
 }

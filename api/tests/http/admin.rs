@@ -253,6 +253,16 @@ async fn a_backup_is_sent_as_it_is() {
 }
 
 #[tokio::test]
+async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
+    let server = Server::upgraded().await;
+    let refused = server.admin("POST", "/admin/cluster/level", None).await;
+    assert_eq!(refused.error(), (409, "cluster_conflict"));
+    assert!(server.fake.commands().is_empty());
+    let path = "/admin/cluster/level?force=true";
+    assert_eq!(server.admin("POST", path, None).await.status, 204);
+}
+
+#[tokio::test]
 async fn the_end_of_the_hold_off_needs_cluster_version_2() {
     let server = Server::upgraded().await;
     let path = "/admin/cluster/hold-off";

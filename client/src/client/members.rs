@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use evermind_protocol::{
-    AuditPage, Bootstrapped, ClusterInfo, FirstKeyRequest, JoinToken, JoinTokenRequest,
-    LeaderRequest, MemberRequest, NameRequest,
+    AuditPage, Bootstrapped, ClusterIdentity, ClusterInfo, FirstKeyRequest, JoinToken,
+    JoinTokenRequest, LeaderRequest, MemberRequest, NameRequest,
 };
 use http::Method;
 
@@ -27,6 +27,9 @@ impl Client {
     /// that node. The cluster grants no new locks for `hold_off_ms`, up to 24 h. A node that has a
     /// cluster changes nothing. The call is sent once, and can be repeated.
     ///
+    /// The new cluster succeeds up to 7 `ancestors`, and up to 7 clusters in `supersede`, whose nodes
+    /// stop even if they have a leader.
+    ///
     /// # Errors
     ///
     /// A [temporary](Error::is_temporary) error if a member is unreachable,
@@ -39,11 +42,19 @@ impl Client {
         members: &[String],
         hold_off_ms: Option<u64>,
         backup: Option<Bytes>,
+        ancestors: &[ClusterIdentity],
+        supersede: &[ClusterIdentity],
     ) -> Result<Response<Bootstrapped>, Error> {
         let members = encode(&members.join(",")).to_string();
         let hold_off = hold_off_ms.map(|ms| format!("&holdOff={ms}"));
         let hold_off = hold_off.unwrap_or_default();
-        let path = format!("/admin/cluster/bootstrap?members={members}{hold_off}");
+        let mut path = format!("/admin/cluster/bootstrap?members={members}{hold_off}");
+        for (name, clusters) in [("&ancestors=", ancestors), ("&supersede=", supersede)] {
+            if !clusters.is_empty() {
+                let ids: Vec<_> = clusters.iter().map(ToString::to_string).collect();
+                path.extend([name, &ids.join(",")]);
+            }
+        }
         let call = Call {
             body: backup,
             media_type: "application/octet-stream",
@@ -129,8 +140,9 @@ impl Client {
 
     /// Raises the cluster version to the highest version that all nodes support. Older binaries
     /// that do not support it can no longer start. Fails if the cluster refuses or is unreachable.
-    pub async fn raise_level(&self) -> Result<(), Error> {
-        let call = Call::new(Method::POST, "/admin/cluster/level");
+    /// Without `force`, the cluster refuses while a member is down.
+    pub async fn raise_level(&self, force: bool) -> Result<(), Error> {
+        let call = Call::new(Method::POST, format!("/admin/cluster/level?force={force}"));
         self.execute(call).await
     }
 }

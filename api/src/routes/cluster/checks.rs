@@ -1,4 +1,4 @@
-//! Refuses membership changes that would cost the cluster its majority, or a voter its replacement.
+//! Refuses changes that would cost the cluster its majority or a member, or a voter its replacement.
 
 use evermind_lock::command::NodeId;
 use evermind_protocol::Code;
@@ -41,6 +41,27 @@ pub(super) async fn check_majority_without<B: Backend>(
     let (nodes, down) = (nodes.join(" and "), down.join(" and "));
     let detail = format!(
         "without {nodes} the other voters would have no majority: no response from {down}. Start or remove {down} first, or force the change"
+    );
+    Err(Problem::new(Code::ClusterConflict, detail))
+}
+
+/// Fails unless every member responds. The recorded release of a silent member may be outdated,
+/// whereas a response follows a handshake with the release that it runs now.
+pub(super) async fn check_all_respond<B: Backend>(
+    backend: &B,
+    status: &ClusterStatus,
+) -> Result<(), Problem> {
+    let probes = status.members.iter().map(|member| async move {
+        let is_up = backend.responds(member.id).await;
+        (!is_up).then(|| label(status, member.id))
+    });
+    let down: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+    if down.is_empty() {
+        return Ok(());
+    }
+    let down = down.join(" and ");
+    let detail = format!(
+        "no response from {down}, which may have been rolled back. Start or remove {down} first, or force the upgrade"
     );
     Err(Problem::new(Code::ClusterConflict, detail))
 }

@@ -1,7 +1,7 @@
 //! `evermind cluster upgrade`.
 //!
 //! The nodes' response to the request is no evidence: release 0.1.0 accepts it and does nothing,
-//! and no release checks that the members are up.
+//! and release 0.2.0 does not check that the members are up.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) async fn run(client: &Client, observer: &Client, force: bool) -> Resu
         let failure = Failure::new(format!("the cluster version was not raised: {why}"));
         failure.hint(HINT).code(UNAVAILABLE)
     })?;
-    client.raise_level().await?;
+    client.raise_level(force).await?;
     let cluster = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded(level)).await?;
     Ok(cluster.level)
 }
