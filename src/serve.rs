@@ -25,16 +25,21 @@ pub(crate) fn run(
     let environment = Environment {
         cli: with_sdk_variables(cli),
         connector: Arc::new(TcpWithDns),
-        parse_url: |url| match url.parse::<Endpoint>() {
-            Ok(endpoint) => Ok(endpoint.to_string()),
-            Err(error) => Err(error.to_string()),
-        },
+        parse_url,
     };
     evermind_server::run(args, flags, environment)
 }
 
+/// Validates and normalises a URL the way that clients parse it.
+pub(crate) fn parse_url(url: &str) -> Result<String, String> {
+    match url.parse::<Endpoint>() {
+        Ok(endpoint) => Ok(endpoint.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// A TCP connector that resolves host names in the background.
-struct TcpWithDns;
+pub(crate) struct TcpWithDns;
 
 impl Connect for TcpWithDns {
     fn resolve<'a>(

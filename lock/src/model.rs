@@ -11,6 +11,7 @@ pub mod key_terms;
 pub mod level;
 pub mod licence;
 pub mod limits;
+pub mod lineage;
 pub mod lock_event;
 pub mod member;
 pub mod metering;

@@ -94,6 +94,8 @@
 //! | `no-dial-back` | an empty clone that advertises a member's address | a stranger that does not wait |
 //! | `tokens-from-one` | a new cluster after the loss of all disks | F1 F2 X |
 //! | `superseded-keeps-serving` | a majority of the old cluster that returns after a restore | old nodes that do not stop |
+//! | `restore-ignores-seeds` | a restore on one machine of a healthy cluster | a restored node that does not wait |
+//! | `deadlock-ignores-permits` | a cycle through one holder of a semaphore, whose other holder is not blocked | a deadlock that the model does not have |
 //! | `set-aside-after-wrong-cluster` | an old node that reaches a node of the restored cluster | an old node that loses its data |
 
 use std::fmt;
@@ -205,7 +207,9 @@ mutants! {
     JoinWithoutAdmission = "join-without-admission": "an empty node joins although its name is not admitted";
     NoDialBack = "no-dial-back": "a join is recorded without a check of the address that the node advertises";
     TokensFromOne = "tokens-from-one": "a new cluster starts its fencing tokens at 1";
-    SupersededKeepsServing = "superseded-keeps-serving": "a node keeps serving although a newer cluster has admitted its name";
+    SupersededKeepsServing = "superseded-keeps-serving": "a node keeps serving although a successor names its cluster";
+    RestoreIgnoresSeeds = "restore-ignores-seeds": "a restored node starts although its seeds are silent or have a leader";
+    DeadlockIgnoresPermits = "deadlock-ignores-permits": "a wait for a semaphore counts as blocked by any one holder";
     SetAsideAfterWrongCluster = "set-aside-after-wrong-cluster": "a node sets its data aside when a peer belongs to another cluster";
     HistoryGapHidden = "history-gap-hidden": "after a snapshot, the lock history is reported as complete although it lacks the skipped entries";
     HistoryIgnoresScope = "history-ignores-scope": "an API key with a prefix reads the history of locks outside it";

@@ -39,11 +39,12 @@ use tokio::time::timeout;
 pub use self::lifecycle::config::{
     Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing,
 };
-pub use self::lifecycle::identity::survey;
+pub use self::lifecycle::identity::SeedClient;
 pub use self::lifecycle::shutdown::StopReason;
 pub use self::membership::enrolment::error::BootstrapError;
 pub use self::membership::enrolment::waiting::{BootstrapRequest, Waiting};
 pub use self::membership::remembered::Remembered;
+pub use self::membership::succession::SuccessionError;
 pub use self::reads::metrics::NodeMetrics;
 pub use self::time::clock::{Clocks, SystemClocks};
 pub use self::watch::{

@@ -49,7 +49,7 @@ pub use endpoint::config::PeerConfig;
 pub(crate) use endpoint::heartbeat_acks::HeartbeatAcks;
 pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
-pub use enrolment::messages::{EnrolReply, EnrolRequest, Survey, SurveyedMember};
+pub use enrolment::messages::{EnrolReply, EnrolRequest, Succession, Survey, SurveyedMember};
 pub(crate) use enrolment::survey::{SurveyError, Surveyed, survey, survey_all};
 pub(crate) use enrolment::{answers_at, ask, serve_questions};
 pub use handler::{

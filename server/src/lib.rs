@@ -19,10 +19,13 @@ mod serve;
 mod settings;
 mod shutdown;
 pub mod tls;
+mod unwritable;
 
 pub use self::config::LocalNode;
+pub use self::config::check::check_settings;
 pub use self::disk_space::free_bytes;
 pub use self::open_files::connections_max;
+pub use self::serve::succession::check_succession;
 pub use self::serve::{Args, Environment, run};
 pub use self::settings::peer_address::{HTTP_PORT, PEER_PORT, PeerAddress, TlsName};
 pub use self::settings::rate_limit::RateLimit;

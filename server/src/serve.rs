@@ -1,8 +1,12 @@
 //! `evermind serve`: one node of a cluster.
 
 mod own_address;
+mod reload;
 mod start;
+pub(crate) mod succession;
+mod systemd;
 
+use std::convert::Infallible;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -12,15 +16,18 @@ use clap::ArgMatches;
 use evermind_api::{Access, App, Gauges, Limits};
 use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_process::runtime::{disable_core_dumps, raise_open_file_limit, run_with_workers};
+use evermind_process::say;
 use evermind_raft::node::{LogKept, StopReason, Waiting};
 use evermind_raft::peer::Connect;
 use futures_util::FutureExt as _;
 use nix::sys::stat::{Mode, umask};
+use tokio::sync::watch;
 
+use self::reload::{Reloaded, Reloader};
 use self::start::Start;
 use crate::at_least::AtLeast;
 use crate::audit_file::JsonLines;
-use crate::config::ServeConfig;
+use crate::config::{ServeConfig, check};
 use crate::settings::{Settings, layers};
 use crate::tls::{Credentials, HttpListener, Source};
 use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
@@ -28,11 +35,12 @@ use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
 /// Run one node of a cluster
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Every flag can also be set by an environment variable (EVERMIND_DATA_DIR for --data-dir;\n\
+    after_help = "Every setting can also be set by an environment variable (EVERMIND_DATA_DIR for --data-dir;\n\
     EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (data-dir = \"…\").\n\
     Flags override variables, and variables override the file. An unknown variable that starts\n\
     with EVERMIND_ is an error. A node with the deprecated flags, or with a loopback address as its\n\
     name, listens only on loopback by default.\n\n\
+    SIGHUP reloads the log level, the rate limit, the admin and metrics tokens, and the TLS files.\n\n\
     To start a cluster on three machines:\n  \
     evermind init a.example b.example c.example  # writes node.toml; copy it to each machine\n  \
     evermind serve --config node.toml            # on each machine\n  \
@@ -42,6 +50,9 @@ pub struct Args {
     /// TOML configuration file, as from `evermind init`; its keys are the flag names
     #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Validate the settings and exit; changes nothing, and works beside a running node
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     settings: Settings,
     /// For tests: lifetime of the certificates that the node issues for itself
@@ -74,10 +85,20 @@ pub struct Environment {
 /// Runs a node until SIGTERM or SIGINT. `args` must be parsed from `flags`. Fails if the settings
 /// are invalid, the node cannot start, or a fatal error stops it.
 pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<ExitCode, Failure> {
-    let mut settings = layers::settings(flags, args.config.as_deref(), &environment.cli)?;
-    settings.read_data_dir();
+    let read = {
+        let flags = flags.clone();
+        let file = args.config.clone();
+        let cli = environment.cli.clone();
+        move || layers::settings(&flags, file.as_deref(), &cli)
+    };
+    let mut settings = read()?;
+    if args.check {
+        check::dry_run(settings, environment.parse_url)?;
+        say!("the settings are valid");
+        return Ok(ExitCode::SUCCESS);
+    }
     let exposed_files = settings.exposed_files(args.config.clone());
-    let mut config = ServeConfig::new(settings)?;
+    let mut config = check::validate(settings.clone(), environment.parse_url)?;
     if let (Some(Source::SelfIssued(own)), Some(lifetime)) =
         (&mut config.tls, args.certificate_lifetime)
     {
@@ -86,8 +107,12 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     if args.no_former_peers {
         config.timing.listen_alone = std::time::Duration::ZERO;
     }
-    older_copy::check(&config.data_dir)?;
-    logging::start(config.log_format, &config.log_level)?;
+    let reloader = Reloader {
+        read: Box::new(read),
+        started_with: settings,
+        parse_url: environment.parse_url,
+        log_level: logging::start(config.log_format, &config.log_level)?,
+    };
     for file in exposed_files {
         // Not an error: Kubernetes and Docker mount secrets like this by default.
         tracing::warn!(
@@ -124,7 +149,7 @@ pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<
     // Tasks that still run may be dropped: everything that was acknowledged is on disk.
     let ended = run_with_workers(
         config.worker_threads,
-        serve(config, environment, log_kept, connections_max),
+        serve(config, environment, reloader, log_kept, connections_max),
     )??;
     if ended == Ended::Stopped {
         return Ok(ExitCode::SUCCESS);
@@ -149,10 +174,12 @@ enum Ended {
 async fn serve(
     config: ServeConfig,
     environment: Environment,
+    reloader: Reloader,
     log_kept: LogKept,
     connections_max: usize,
 ) -> Result<Ended, Failure> {
     let mut signals = shutdown::StopSignals::new()?;
+    let mut reloads = reloader.spawn(&config)?;
     let gauges = Arc::new(Gauges::default());
     let credentials = config.tls.clone().map(Credentials::open).transpose()?;
     let credentials = credentials.map(Arc::new);
@@ -174,14 +201,15 @@ async fn serve(
         log_kept,
         connections_max,
     };
-    let starting = evermind_api::serve_starting(&mut listener, waiting, config.admin_token.clone());
     let node = tokio::select! {
         node = start.run() => node?,
         () = signals.next() => return Ok(Ended::Stopped),
-        () = starting => unreachable!("`serve_starting` never returns"),
+        never = serve_starting(&mut listener, &waiting, &mut reloads) => match never {},
+        never = systemd::report_waiting(&waiting) => match never {},
     };
     let (close, closed) = tokio::sync::oneshot::channel::<()>();
     tracing::info!("serving");
+    systemd::ready("serving");
     tokio::spawn(disk_space::watch(
         config.data_dir.clone(),
         Arc::clone(&gauges),
@@ -189,21 +217,20 @@ async fn serve(
     if let Some(schedule) = config.backups {
         tokio::spawn(schedule.run(node.clone(), Arc::clone(&gauges)));
     }
-    let limits = Limits {
-        licence_requests_per_second: config.rate_limit.map(|limit| limit.0),
-        connections_max,
-        ..Limits::default()
-    };
     let access = Access {
-        admin: config.admin_token,
         cluster_secret: config.cluster_secret,
         audit_file: audit_file.map(|file| Arc::new(file) as _),
-        metrics: config.metrics,
         gauges,
         origins: config.cors_origins,
         advises: config.advises,
+        ..Access::default()
+    };
+    let limits = Limits {
+        connections_max,
+        ..Limits::default()
     };
     let app = App::new(node.clone(), limits, access).in_region(&config.region);
+    reload::apply(reloads, app.clone());
     let closed = async { _ = closed.await };
     let mut server = tokio::spawn(evermind_api::serve(listener, app, closed));
     tokio::select! {
@@ -226,6 +253,7 @@ async fn serve(
         }
     }
     shutdown::exit_after_timeout();
+    systemd::stopping();
     tracing::info!("stopping: transferring leadership, then finishing open requests");
     let stop = async {
         node.transfer_leadership().await;
@@ -244,6 +272,22 @@ async fn serve(
         () = signals.next() => tracing::warn!("stopped immediately on the second signal"),
     }
     Ok(Ended::Stopped)
+}
+
+/// Serves a node that has not started yet, always with the current admin tokens.
+async fn serve_starting(
+    listener: &mut HttpListener,
+    waiting: &Waiting,
+    reloads: &mut watch::Receiver<Reloaded>,
+) -> Infallible {
+    loop {
+        let admin = reloads.borrow_and_update().admin.clone();
+        // Open connections have tasks of their own, and continue.
+        tokio::select! {
+            () = evermind_api::serve_starting(listener, waiting.clone(), admin) => {}
+            Ok(()) = reloads.changed() => {}
+        }
+    }
 }
 
 fn stopped(reason: &StopReason, data_dir: &Path) -> Failure {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{Action, AuditId, NodeId};
 use evermind_lock::limits::{AUDIT_EVENTS_MAX, LEASE_MS_MAX};
+use evermind_lock::lineage::Ancestor;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::{ApplyBudget, Frozen, LockTable, Restoration};
 use futures_util::stream;
@@ -88,6 +89,17 @@ pub struct OldState {
     pub last: LogIdRecord,
     /// The lock table.
     pub table: Frozen,
+}
+
+impl OldState {
+    /// Makes the cluster that is restored from this state a successor of the old cluster, of the old
+    /// cluster's ancestors, and of the clusters that the operator has `given`.
+    #[must_use]
+    pub fn into_successor(mut self, given: &[Ancestor]) -> Self {
+        let lineage = self.table.lineage().of_successor(self.cluster, given);
+        self.table = self.table.with_lineage(lineage);
+        self
+    }
 }
 
 /// The parameters of a restored cluster. Its random ids must be freshly generated.

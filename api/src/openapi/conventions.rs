@@ -136,7 +136,12 @@ impl Kind {
     fn add_common_headers(self, response: &mut Response) {
         add_headers(
             response,
-            &["X-Request-Id", "Evermind-Cluster", "Evermind-Region"],
+            &[
+                "X-Request-Id",
+                "Evermind-Cluster",
+                "Evermind-Ancestors",
+                "Evermind-Region",
+            ],
         );
         if self.is_logged {
             add_headers(response, &["Evermind-Log-Index"]);
@@ -239,8 +244,10 @@ pub(super) fn add_response_headers(shared: &mut Components) {
             "The index of the Raft log entry that decided the request. Absent if no entry did.")),
         ("Evermind-Cluster", text(
             "`ID/FIRST`: the id of the cluster, and the fencing token with which it began, or 0 if \
-            that is not recorded. A cluster that was bootstrapped or restored later has a higher \
-            first token. Absent if the node has no cluster yet.")),
+            that is not recorded. Absent if the node has no cluster yet.")),
+        ("Evermind-Ancestors", text(
+            "The ids of up to 16 clusters that this cluster has succeeded, separated by commas. A \
+            client moves to another cluster only if its own is listed. Absent if there are none.")),
         ("Evermind-Region", text("The region label of the responding node, if it has one.")),
         ("Evermind-Advice", text(
             "A recommended lease in ms, based on the recent use of this lock, for example \

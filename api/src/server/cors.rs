@@ -24,7 +24,7 @@ const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     evermind-prefer-region, fly-prefer-region, idempotency-key, x-request-id",
 );
 const RESPONSE_HEADERS: HeaderValue = HeaderValue::from_static(
-    "evermind-advice, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
+    "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
 );
 /// The preflight cache lifetime, in seconds. This is the maximum that Chromium honours.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");

@@ -3,7 +3,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use evermind_protocol::{CLUSTER_HEADER, ClusterIdentity, Code};
+use evermind_lock::lineage::short_id;
+use evermind_lock::table::LockTable;
+use evermind_protocol::{ANCESTORS_HEADER, CLUSTER_HEADER, ClusterIdentity, Code};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::backend::Backend;
@@ -14,23 +16,43 @@ const CLUSTER: HeaderName = HeaderName::from_static(CLUSTER_HEADER);
 
 pub(super) struct OwnCluster {
     id: u32,
-    /// Reads the first fencing token from the lock table; 0 if it has none.
-    first_token: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// Reads the origin from the lock table; `None` while the table has no first fencing token.
+    read_origin: Box<dyn Fn() -> Option<Origin> + Send + Sync>,
     without_first_token: HeaderValue,
-    /// Set once the first token is known, because it never changes after that.
-    with_first_token: OnceLock<HeaderValue>,
+    /// Set once it is known, because it never changes after that.
+    origin: OnceLock<Origin>,
+}
+
+/// The values of `Evermind-Cluster` and `Evermind-Ancestors`.
+struct Origin {
+    cluster: HeaderValue,
+    ancestors: Option<HeaderValue>,
+}
+
+impl Origin {
+    fn of(id: u32, table: &LockTable) -> Self {
+        let ancestors = table.lineage().ancestors.iter();
+        let ids: Vec<_> = ancestors
+            .map(|ancestor| format!("{:08x}", ancestor.id))
+            .collect();
+        let ids = HeaderValue::try_from(ids.join(",")).expect("ids are digits");
+        Self {
+            cluster: header(id, table.first_token()),
+            ancestors: (!ids.is_empty()).then_some(ids),
+        }
+    }
 }
 
 impl OwnCluster {
     pub(super) fn new<B: Backend>(state: Arc<AppState<B>>) -> Self {
-        let [a, b, c, d, ..] = state.events.cluster_id;
-        let id = u32::from_be_bytes([a, b, c, d]);
-        let first_token = move || state.find_local(|table| Some(table.first_token()));
+        let id = short_id(state.events.cluster_id);
+        let read =
+            move |table: &LockTable| (table.first_token() > 0).then(|| Origin::of(id, table));
         Self {
             id,
-            first_token: Box::new(move || first_token().unwrap_or(0)),
+            read_origin: Box::new(move || state.find_local(read)),
             without_first_token: header(id, 0),
-            with_first_token: OnceLock::new(),
+            origin: OnceLock::new(),
         }
     }
 
@@ -55,12 +77,13 @@ impl OwnCluster {
     /// Adds the header to a response. Must be called after the request was decided, so that a grant
     /// always comes with the first token.
     pub(super) fn name(&self, response: &mut HeaderMap) {
-        let value = self.with_first_token.get();
-        let value = value.unwrap_or_else(|| match (self.first_token)() {
-            0 => &self.without_first_token,
-            token => self.with_first_token.get_or_init(|| header(self.id, token)),
-        });
-        response.insert(CLUSTER, value.clone());
+        let read = || (self.read_origin)().map(|origin| self.origin.get_or_init(|| origin));
+        let origin = self.origin.get().or_else(read);
+        let cluster = origin.map_or(&self.without_first_token, |origin| &origin.cluster);
+        response.insert(CLUSTER, cluster.clone());
+        if let Some(ancestors) = origin.and_then(|origin| origin.ancestors.clone()) {
+            response.insert(ANCESTORS_HEADER, ancestors);
+        }
     }
 }
 

@@ -10,8 +10,9 @@ use crate::audit::AuditEvent;
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
-use crate::level::{ClusterVersion, LEVEL_2, LEVEL_MIN};
+use crate::level::{ClusterVersion, LEVEL_2, LEVEL_3, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
+pub use crate::lineage::Lineage;
 use crate::member::Member;
 use crate::names::Resource;
 use crate::request::DedupId;
@@ -66,6 +67,8 @@ pub enum RecordKey {
     IdempotencyDigest(DigestId),
     /// The single [`Roster`] record. It is absent while it is empty.
     Roster,
+    /// The single [`Lineage`] record. It is absent if it is empty.
+    Lineage,
 }
 
 impl RecordKey {
@@ -74,6 +77,7 @@ impl RecordKey {
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) | Self::Roster => LEVEL_2,
+            Self::Lineage => LEVEL_3,
             _ => LEVEL_MIN,
         }
     }
@@ -108,6 +112,7 @@ pub enum Record {
     Session(Session),
     PinnedLimit(PinnedLimit),
     Roster(Roster),
+    Lineage(Lineage),
 }
 
 impl Record {
@@ -124,6 +129,7 @@ impl Record {
             | Self::Session(_)
             | Self::PinnedLimit(_)
             | Self::Roster(_) => LEVEL_2,
+            Self::Lineage(_) => LEVEL_3,
             _ => LEVEL_MIN,
         }
     }
@@ -149,6 +155,7 @@ enum Tag {
     Session,
     PinnedLimit,
     Roster,
+    Lineage,
 }
 
 impl Serialize for Record {
@@ -171,6 +178,7 @@ impl Serialize for Record {
             Self::Session(value) => (Tag::Session, value).serialize(s),
             Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
             Self::Roster(value) => (Tag::Roster, value).serialize(s),
+            Self::Lineage(value) => (Tag::Lineage, value).serialize(s),
         }
     }
 }
@@ -210,6 +218,7 @@ impl<'de> Visitor<'de> for RecordVisitor {
             Tag::Session => Record::Session(next(f)?),
             Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
             Tag::Roster => Record::Roster(next(f)?),
+            Tag::Lineage => Record::Lineage(next(f)?),
         })
     }
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::Frozen;
+use super::LockTable;
 use crate::ids::NodeId;
-use crate::level::LEVEL_2;
+use crate::level::{LEVEL_2, LEVEL_3};
 use crate::limits::MEMBERS_MAX;
+use crate::lineage::Lineage;
 use crate::member::{Member, Role};
 use crate::names::NodeName;
 use crate::record::{ClaimId, Record, RecordKey};
@@ -23,7 +25,46 @@ pub struct Restoration {
     pub hold_off_ms: u64,
 }
 
+impl LockTable {
+    /// Returns the clusters that this cluster has succeeded.
+    pub fn lineage(&self) -> &Lineage {
+        &self.state.lineage
+    }
+}
+
 impl Frozen {
+    /// Returns the table of a cluster that has lost all its data, for its successor to start from.
+    pub fn of_lost_cluster(global_prefix: String) -> Self {
+        let mut table = LockTable::new().freeze();
+        table.meta.cluster.global_prefix = Some(global_prefix);
+        table
+    }
+
+    /// Returns the clusters that this cluster has succeeded.
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Sets the lineage of the cluster that [`Frozen::into_restored`] creates, and raises a cluster
+    /// version below 3. For a drill, also deletes all API keys and withdraws all admitted names.
+    #[must_use]
+    pub fn with_lineage(mut self, lineage: Lineage) -> Self {
+        if lineage.is_drill {
+            for (hash, key) in self.api_keys.clone().into_entries() {
+                self.api_keys.remove(&hash);
+                self.key_terms.remove(&key.id);
+                // Otherwise the node's settings or a repeated bootstrap would add the key again.
+                if let Some(licence) = self.licences.get_mut(&key.licence) {
+                    licence.remember_deleted(key.id, hash);
+                }
+            }
+            self = self.with_admitted_names([]);
+        }
+        self.lineage = lineage;
+        self.meta.cluster.level = self.level().max(LEVEL_3);
+        self
+    }
+
     /// Returns the node id of the only member after a restore. The old cluster never used this id.
     pub fn restored_node(&self) -> NodeId {
         self.meta.cluster.next_node.max(1)
@@ -100,7 +141,6 @@ impl Frozen {
         };
         let token_floor = restoration.token_floor;
         crate::mutant!(RestoreReusesTokens: let token_floor = 0);
-        // Clients tell the newer of two clusters by its first token.
         let above_first = self.roster.first_token.saturating_add(1);
         let next_token = self.meta.next_token.max(token_floor).max(above_first);
         let roster = (self.level() >= LEVEL_2).then(|| {
@@ -145,6 +185,7 @@ impl Frozen {
                 | Record::KeyTerms(_)
                 | Record::Audit(_)
                 | Record::PinnedLimit(_)
+                | Record::Lineage(_)
                 | Record::Licence(_) => record,
             };
             Some((key, record))

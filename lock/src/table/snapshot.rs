@@ -9,6 +9,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
+use crate::lineage::Lineage;
 use crate::member::Member;
 use crate::names::{IdentityId, Resource};
 use crate::record::{
@@ -59,11 +60,11 @@ pub struct Frozen {
     pub(super) locks: CowMap<Resource, SharedLock>,
     idempotency: CowMap<DedupId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
-    licences: CowMap<LicenceId, Licence>,
-    api_keys: CowMap<KeyHash, ApiKey>,
+    pub(super) licences: CowMap<LicenceId, Licence>,
+    pub(super) api_keys: CowMap<KeyHash, ApiKey>,
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     clients: CowMap<ClientKey, ClientRecord>,
-    key_terms: CowMap<KeyId, KeyTerms>,
+    pub(super) key_terms: CowMap<KeyId, KeyTerms>,
     audit: CowMap<AuditId, AuditEvent>,
     pub(super) descriptions: CowMap<ClaimId, Description>,
     forced_releases: Arc<BTreeMap<ClaimId, ForcedRelease>>,
@@ -71,6 +72,7 @@ pub struct Frozen {
     pub(super) sessions: CowMap<SessionId, Session>,
     pinned_limits: CowMap<Resource, PinnedLimit>,
     pub(super) roster: Arc<Roster>,
+    pub(super) lineage: Lineage,
 }
 
 impl Frozen {
@@ -84,6 +86,7 @@ impl Frozen {
     pub fn into_records(self) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
         use {Record as R, RecordKey as K};
         let roster = self.record(&K::Roster).map(|record| (K::Roster, record));
+        let lineage = self.record(&K::Lineage).map(|record| (K::Lineage, record));
         let members = Arc::unwrap_or_clone(self.members);
         let nodes = Arc::unwrap_or_clone(self.node_records);
         let forced = Arc::unwrap_or_clone(self.forced_releases);
@@ -116,12 +119,16 @@ impl Frozen {
             .chain(wrap(self.sessions.into_entries(), K::Session, R::Session))
             .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
             .chain(roster)
+            .chain(lineage)
     }
 
     /// Returns the record with this key, if there is one.
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
+            RecordKey::Lineage => {
+                (!self.lineage.is_empty()).then(|| Record::Lineage(self.lineage.clone()))
+            }
             RecordKey::Roster => {
                 (!self.roster.is_empty()).then(|| Record::Roster(Roster::clone(&self.roster)))
             }
@@ -182,6 +189,7 @@ impl Frozen {
             + self.sessions.len()
             + self.pinned_limits.len()
             + usize::from(!self.roster.is_empty())
+            + usize::from(!self.lineage.is_empty())
     }
 
     /// Returns the cluster time at which the view was taken, in ms.
@@ -231,6 +239,7 @@ impl LockTable {
             members: Arc::clone(state.cluster.members()),
             reserved_nodes: Arc::clone(state.cluster.reserved()),
             roster: Arc::clone(state.cluster.roster()),
+            lineage: state.lineage.clone(),
             sessions: state.sessions.records().clone(),
             pinned_limits: state.pinned_limits.records().clone(),
         }
@@ -290,6 +299,9 @@ impl Frozen {
             (RecordKey::Meta, Record::Meta(meta)) => {
                 self.meta = meta;
                 std::mem::replace(has_meta, true)
+            }
+            (RecordKey::Lineage, Record::Lineage(lineage)) if !lineage.is_empty() => {
+                !std::mem::replace(&mut self.lineage, lineage).is_empty()
             }
             (RecordKey::Roster, Record::Roster(roster)) if !roster.is_empty() => {
                 !std::mem::replace(&mut self.roster, Arc::new(roster)).is_empty()
@@ -396,6 +408,7 @@ impl Frozen {
             revocations: meta.revocations,
             cluster: Cluster::restore(self.members, self.reserved_nodes, meta.cluster, self.roster),
             hold_off: meta.hold_off,
+            lineage: self.lineage,
             audit_log: AuditLog::restore(self.audit),
             descriptions: Descriptions::restore(self.descriptions),
             forced_releases: ForcedReleases::restore(self.forced_releases),

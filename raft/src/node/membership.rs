@@ -10,3 +10,4 @@ pub(super) mod peer_directory;
 pub(super) mod preferences;
 pub(super) mod remembered;
 pub(super) mod seeds;
+pub(super) mod succession;

@@ -30,7 +30,7 @@ use super::lifecycle::config::HAS_CLUSTER;
 use super::lifecycle::shutdown::StopReason;
 use super::membership::history_store::HistoryStore;
 use super::membership::joining::{by_name, by_token};
-use super::membership::seeds::describe;
+use super::membership::seeds::{describe, describe_to_old, succession_of};
 use super::reads::read_index::confirmed;
 use super::state::NodeState;
 use super::writes::operation_tracker::Forwarded;
@@ -259,7 +259,10 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             let (state, endpoint, own) = (&self.state, &self.endpoint, &self.own);
             match request {
-                EnrolRequest::Survey => EnrolReply::Survey(describe(state, own)),
+                EnrolRequest::Survey => EnrolReply::Survey(describe_to_old(state, own, &from)),
+                EnrolRequest::FullSurvey => {
+                    EnrolReply::FullSurvey(describe(state, own), succession_of(state))
+                }
                 // The coordinator has not received this node's confirmation.
                 EnrolRequest::Commit(plan) if plan.cluster == own.cluster => EnrolReply::Accepted,
                 EnrolRequest::Propose { cluster, node }

@@ -1,13 +1,15 @@
 //! Finds the peer address of a node whose settings are the same on every machine.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use evermind_lock::names::NodeName;
 use evermind_process::exit::Failure;
 use evermind_raft::peer::Connect;
 use futures_util::future::join_all;
+use nix::ifaddrs::getifaddrs;
 
+use crate::config::ServeConfig;
 use crate::settings::peer_address::PeerAddress;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -19,6 +21,8 @@ pub(super) struct Search<'a> {
     pub(super) seeds: &'a [PeerAddress],
     /// The given or stored name.
     pub(super) name: Option<&'a NodeName>,
+    /// True if the name comes from the data directory, and not from the operator.
+    pub(super) is_name_stored: bool,
     /// The peer port, if this node is not a seed.
     pub(super) port: u16,
     /// The addresses of `--peer-listen`; empty if it is not set.
@@ -26,7 +30,23 @@ pub(super) struct Search<'a> {
     pub(super) connector: &'a dyn Connect,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    pub(super) fn new(config: &'a ServeConfig, connector: &'a dyn Connect) -> Self {
+        let listen = &config.peer_listen;
+        Self {
+            seeds: &config.place.seeds,
+            name: config.place.name.as_ref(),
+            is_name_stored: config.place.is_name_stored,
+            port: config.place.peer_port,
+            listen: if listen.is_default {
+                &[]
+            } else {
+                &listen.resolved
+            },
+            connector,
+        }
+    }
+
     /// Searches until the address is found. `admitted` asks the seeds for the admitted names, and
     /// `report` receives the reason for each wait. Fails if several addresses qualify.
     pub(super) async fn run(
@@ -56,6 +76,26 @@ impl Search<'_> {
         };
         // 1. The one seed that resolves to this machine.
         let (mut own, unresolved) = self.own_among(self.seeds).await;
+        if let Some(name) = self.name.filter(|_| self.is_name_stored) {
+            let seed = self.seeds.iter().find(|seed| seed.host == *name);
+            let is_elsewhere = match seed {
+                Some(seed) if own.contains(seed) => return Ok(Ok(seed.clone())),
+                // A member also starts while DNS is down.
+                Some(seed) if unresolved.contains(seed) && own.len() != 1 => {
+                    return Ok(Ok(seed.clone()));
+                }
+                // The seeds may have exchanged their addresses.
+                Some(_) => own.len() != 1,
+                // A clone with seeds of its own would still dial the members that it has stored.
+                None => {
+                    let (here, unknown) = self.own_among(&[at(name.clone())]).await;
+                    here.is_empty() && unknown.is_empty()
+                }
+            };
+            if is_elsewhere {
+                return Ok(Err(elsewhere(name)));
+            }
+        }
         if own.len() != 1 {
             if let Some(name) = self.name {
                 // 2. The name. A single label may be no host name at all, so DNS must confirm it.
@@ -86,7 +126,10 @@ impl Search<'_> {
     }
 
     /// Returns the addresses that resolve to this machine, and the addresses that do not resolve.
-    async fn own_among(&self, all: &[PeerAddress]) -> (Vec<PeerAddress>, Vec<PeerAddress>) {
+    pub(super) async fn own_among(
+        &self,
+        all: &[PeerAddress],
+    ) -> (Vec<PeerAddress>, Vec<PeerAddress>) {
         let lookups = all.iter().map(async |address| {
             let text = address.to_string();
             let found = self.connector.resolve(&text, LOOKUP_TIMEOUT).await;
@@ -118,7 +161,31 @@ impl Search<'_> {
         };
         (self.listen.is_empty() || self.listen.iter().any(reaches))
             && UdpSocket::bind((address.ip(), 0)).is_ok()
+            && is_assigned(address.ip().to_canonical())
     }
+}
+
+/// Returns `true` if an interface has `ip`, or if a sandbox hides the interfaces. A successful
+/// `bind` is no proof: with `net.ipv4.ip_nonlocal_bind`, it succeeds for every address.
+fn is_assigned(ip: IpAddr) -> bool {
+    let Ok(interfaces) = getifaddrs() else {
+        return true;
+    };
+    let mut assigned = interfaces.filter_map(|interface| interface.address);
+    // The loopback interface lists one address, and answers for all of 127.0.0.0/8.
+    ip.is_loopback()
+        || assigned.any(|own| {
+            own.as_sockaddr_in().is_some_and(|own| own.ip() == ip)
+                || own.as_sockaddr_in6().is_some_and(|own| own.ip() == ip)
+        })
+}
+
+fn elsewhere(name: &NodeName) -> String {
+    format!(
+        "the data directory belongs to the member {name}, which is not an address of this machine; \
+         hint: if this machine is a clone, empty its data directory; if the member has moved here or \
+         is behind NAT, confirm that with --name {name}"
+    )
 }
 
 fn waiting(unresolved: &[PeerAddress]) -> String {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use evermind_api::Gauges;
 use evermind_lock::names::NodeName;
 use evermind_process::exit::{Failure, NODE_UNFIT};
-use evermind_raft::node::{LogKept, Node, NodeConfig, StartError, Waiting, survey};
+use evermind_raft::node::{LogKept, Node, NodeConfig, SeedClient, StartError, Waiting};
 use evermind_raft::peer::{Connect, Plain, Wrap};
 use evermind_storage::data_dir::DataDirError;
 
@@ -109,22 +109,16 @@ impl Start<'_> {
         seeds: &[String],
         security: &Arc<dyn Wrap>,
     ) -> Result<PeerAddress, Failure> {
-        let (config, listen) = (self.config, &self.config.peer_listen);
-        let search = Search {
-            seeds: &config.place.seeds,
-            name: config.place.name.as_ref(),
-            port: config.place.peer_port,
-            listen: if listen.is_default {
-                &[]
-            } else {
-                &listen.resolved
-            },
-            connector: &*self.connector,
-        };
+        let config = self.config;
+        let search = Search::new(config, &*self.connector);
+        let client = SeedClient::new(
+            config.cluster_secret.clone(),
+            Arc::clone(security),
+            Arc::clone(&self.connector),
+            config.timing,
+        );
         let admitted = async || {
-            let (secret, timing) = (config.cluster_secret.clone(), config.timing);
-            let connector = Arc::clone(&self.connector);
-            let answers = survey(seeds, secret, Arc::clone(security), connector, timing).await;
+            let answers = client.survey(seeds).await;
             let names = answers.into_iter().flat_map(|answer| answer.admitted);
             names
                 .collect::<std::collections::BTreeSet<_>>()
@@ -147,6 +141,9 @@ fn permission_hint(error: &StartError, data_dir: &Path) -> Option<String> {
     let StartError::DataDir(DataDirError::Io { source, .. }) = error else {
         return None;
     };
+    if source.kind() == ErrorKind::ReadOnlyFilesystem {
+        return Some(crate::unwritable::hint(source).to_owned());
+    }
     (source.kind() == ErrorKind::PermissionDenied).then(|| {
         let owner = match data_dir.metadata() {
             Ok(metadata) => format!("its owner has the user id {}", metadata.uid()),

@@ -7,7 +7,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use data_encoding::HEXLOWER;
 use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::AuditText;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
@@ -27,8 +26,7 @@ pub(super) struct Report {
     made_ms: u64,
     log_index: u64,
     locks: usize,
-    /// True if the state records the names of its members.
-    has_names: bool,
+    is_drill: bool,
     token_floor: u64,
     hold_off_ms: u64,
     data_dir: PathBuf,
@@ -45,7 +43,7 @@ impl Report {
             made_ms,
             log_index: old.last.index,
             locks: old.table.held_locks(),
-            has_names: old.table.level() > LEVEL_MIN,
+            is_drill: old.table.lineage().is_drill,
             token_floor: new.restoration.token_floor,
             hold_off_ms: new.restoration.hold_off_ms,
             data_dir: data_dir.to_owned(),
@@ -103,6 +101,12 @@ impl Report {
                 show(self.hold_off_ms),
             ))?;
         }
+        if self.is_drill && !terms.preview {
+            say!(
+                "next: run `evermind serve --data-dir {dir}` with your settings. This drill has no peers and no API keys"
+            );
+            return Ok(ExitCode::SUCCESS);
+        }
         if let Some(warning) = terms.warning(self.hold_off_ms) {
             say!("warning: {warning}");
         }
@@ -125,13 +129,7 @@ impl Report {
             say!(
                 "next: run `evermind serve --config node.toml` on every machine, as before, with {dir} as the data directory of this one"
             );
-            if self.has_names {
-                say!("the other nodes need empty data directories, and rejoin by themselves");
-            } else {
-                say!(
-                    "the other nodes need empty data directories; admit them with `evermind cluster upgrade` and `evermind cluster add NAME...`"
-                );
-            }
+            say!("the other nodes need empty data directories, and rejoin by themselves");
             say!(
                 "a node without seeds needs --node-id {node} --initial-cluster {node}=HOST:7610 instead, and the others a join token"
             );

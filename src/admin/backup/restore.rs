@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use evermind_lock::lineage::Lineage;
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::{FileOwner, foreign_link};
 use evermind_process::runtime::single_threaded;
@@ -21,7 +22,8 @@ use super::{aside, damaged, open};
 /// others, with empty data directories, rejoin by themselves. Run this command only once: each
 /// restore creates a separate cluster.
 ///
-/// Stop all nodes of the old cluster first. Old and new nodes reject each other's connections.
+/// Stop all nodes of the old cluster first. The new cluster starts only if every other seed is
+/// empty, or --supersede names the old cluster. One lost disk needs no restore: start its node empty.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Args {
@@ -35,6 +37,9 @@ pub(crate) struct Args {
     /// subdirectory. Use this after the disks of all nodes were rolled back to snapshots
     #[arg(long, conflicts_with = "from", verbatim_doc_comment)]
     in_place: bool,
+    /// Rehearse: create an unrelated cluster, which contacts no other node and refuses the backup's API keys
+    #[arg(long, conflicts_with_all = ["in_place", "supersede"])]
+    drill: bool,
     #[command(flatten)]
     terms: Terms,
 }
@@ -56,6 +61,14 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     // Free the table's memory: the frozen copy does not need it.
     drop(table);
+    let old = if args.drill {
+        OldState {
+            table: old.table.with_lineage(Lineage::DRILL),
+            ..old
+        }
+    } else {
+        args.terms.successor(old)?
+    };
     let new = args.terms.new_cluster(&old.table, header.wall_ms)?;
     let report = Report::new(&old, &new, header.wall_ms, &args.data_dir);
     if !args.terms.preview {
@@ -136,7 +149,7 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
         Ok::<_, Failure>((new, Report::new(old, &new, made_ms, dir)))
     };
     if terms.preview {
-        return plan(&read_only(dir)?)?.1.print(terms);
+        return plan(&terms.successor(read_only(dir)?)?)?.1.print(terms);
     }
     // Check first, because locking would create a missing directory.
     let work = dir.join(IN_PLACE_DIR);
@@ -147,7 +160,7 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
     }
     let _lock = lock(dir, FileOwner::to_keep(&dir.join("log")))?;
     aside::settle(dir)?;
-    let old = read(dir, dir)?;
+    let old = terms.successor(read(dir, dir)?)?;
     let (new, mut report) = plan(&old)?;
     let event = report.event(action);
     report.kept = Some(aside::replace(dir, |empty| {

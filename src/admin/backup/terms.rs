@@ -1,15 +1,22 @@
-//! The parameters of a restore: the first fencing token, and the delay before locks are granted.
+//! The parameters of a restore: its ancestors, its first fencing token and its hold-off.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use evermind_client::ClusterIdentity;
 use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX};
+use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX};
 use evermind_lock::table::{Frozen, Restoration};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
-use evermind_storage::restore::{NewCluster, default_hold_off_ms, default_token_floor};
+use evermind_process::runtime::single_threaded;
+use evermind_server::check_succession;
+use evermind_storage::restore::{NewCluster, OldState, default_hold_off_ms, default_token_floor};
 
 use super::summary::date;
 use crate::cli::duration::as_ms;
+use crate::serve::TcpWithDns;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Terms {
@@ -26,6 +33,15 @@ pub(super) struct Terms {
     /// cluster granted, even after the backup. Use a different value for each restore.
     #[arg(long, value_name = "TOKEN", verbatim_doc_comment)]
     floor: Option<u64>,
+    /// The node's configuration file. Its seeds are asked whether the old cluster is still running
+    #[arg(long, env = "EVERMIND_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Confirm that these clusters (up to 7) are stopped for good
+    ///
+    /// Required if a seed does not respond or still has data. The nodes of these clusters stop if
+    /// they return, even if they have a leader. For a second attempt, also name the first.
+    #[arg(long, value_name = "ID", value_delimiter = ',', verbatim_doc_comment)]
+    supersede: Vec<ClusterIdentity>,
     /// Dry run: print the result without writing anything
     #[arg(long)]
     pub(super) preview: bool,
@@ -35,6 +51,36 @@ pub(super) struct Terms {
 }
 
 impl Terms {
+    /// Makes `old` the state of a successor. Fails if a seed shows that another cluster may be running.
+    pub(super) fn successor(&self, old: OldState) -> Result<OldState, Failure> {
+        if self.supersede.len() > GIVEN_ANCESTORS_MAX
+            || self
+                .supersede
+                .iter()
+                .any(|old| old.first_token >= FENCING_TOKEN_MAX / 2)
+        {
+            return Err(Failure::usage(
+                "--supersede has too many ids, or a first token that is too high",
+            )
+            .hint("name up to 7 clusters, by the ids that `evermind backup list` shows"));
+        }
+        let named = |old: &ClusterIdentity| Ancestor {
+            id: old.id,
+            first_token: old.first_token,
+            is_named: true,
+        };
+        let old = old.into_successor(&self.supersede.iter().map(named).collect::<Vec<_>>());
+        if !self.preview {
+            let check = check_succession(
+                self.config.as_deref(),
+                old.table.lineage(),
+                Arc::new(TcpWithDns),
+            );
+            single_threaded()?.block_on(check)?;
+        }
+        Ok(old)
+    }
+
     /// Chooses the parameters of a restored cluster: its ids, its first fencing token, and the
     /// delay before it grants locks. `made_ms` is the Unix time at which the state was saved.
     pub(super) fn new_cluster(&self, old: &Frozen, made_ms: u64) -> Result<NewCluster, Failure> {
@@ -49,7 +95,8 @@ impl Terms {
             given_floor(floor, old.next_fencing_token())?
         } else {
             let random = u64::from(u32::from_le_bytes([a, b, c, d]));
-            floor(old.next_fencing_token(), made_ms, now_ms, random)?
+            old.lineage()
+                .token_floor(floor(old.next_fencing_token(), made_ms, now_ms, random)?)
         };
         Ok(NewCluster {
             id: id.try_into().expect("a cluster id has 16 bytes"),
@@ -63,6 +110,7 @@ impl Terms {
 
     fn hold_off_ms(&self, old: &Frozen) -> Result<u64, Failure> {
         match self.hold_off.map(as_ms) {
+            None if old.lineage().is_drill => Ok(0),
             None => Ok(default_hold_off_ms(old)),
             Some(hold_off_ms) if hold_off_ms <= LEASE_MS_MAX => Ok(hold_off_ms),
             Some(_) => Err(Failure::usage("--hold-off can be at most 24h")

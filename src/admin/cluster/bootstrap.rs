@@ -5,7 +5,7 @@
 //! 1. Find the running cluster, or create it if all nodes are empty.
 //! 2. Record its id.
 //! 3. Add the first API key. So no client holds a lock in a new cluster that is not recorded.
-//! 4. After a restore, which starts with one voter, wait until the other members vote.
+//! 4. For a successor, which starts with one voter, wait until the other members vote.
 //! 5. Record the voters in a context that has none, for a bootstrap after the loss of all disks.
 
 mod creation;
@@ -43,7 +43,8 @@ use crate::cli::output;
 /// command can be repeated at any time.
 ///
 /// If a cluster id is recorded and all nodes are empty, that cluster has lost its disks. Clients
-/// may still hold its locks, so the command then requires --from or --new-cluster.
+/// may still hold its locks, so the command then requires --from or --new-cluster. No cluster is
+/// created while a seed does not respond, unless --supersede names the lost cluster.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[allow(clippy::doc_markdown, reason = "the help is plain text")]
@@ -60,6 +61,10 @@ pub(super) struct Args {
     /// initial members vote
     #[arg(long, value_name = "BACKUP")]
     from: Option<PathBuf>,
+    /// With --from or --new-cluster: confirm that these clusters are stopped for good, although a seed
+    /// does not respond. Their nodes stop if they return, even if they have a leader
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    supersede: Vec<ClusterIdentity>,
     /// Period during which the cluster grants no new locks, up to 24h [default: with --from, as for
     /// `evermind restore`; with --new-cluster, 24h; otherwise none]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -90,15 +95,17 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         hold_off_ms: args.hold_off_ms()?,
         backup: args.from.as_deref(),
         is_successor: args.is_successor(),
+        ancestor: recorded,
+        supersede: &args.supersede,
         permission: args.permission(recorded),
     };
     let began = Instant::now();
     let (mut cluster, origin) = Creation::new(&client, plan).run(&runtime, args.timeout)?;
     let identity = identity(&client, &cluster)?;
-    runtime.block_on(record.advance(recorded, identity))?;
+    runtime.block_on(record.advance(recorded, identity, &cluster.ancestors))?;
     runtime.block_on(first_key.add(&client, args.from.is_some()))?;
     args.warn(&cluster, origin);
-    if args.from.is_some() && origin != Origin::Existing {
+    if args.is_successor() && origin != Origin::Existing {
         let names = select::names(&cluster).into_iter().map(str::to_owned);
         let names: Vec<_> = names.collect();
         let observer = client.with_response_timeout(QUERY_TIMEOUT);
@@ -151,6 +158,13 @@ impl Args {
 
     /// Decides whether a cluster may be created, given the `recorded` cluster.
     fn permission(&self, recorded: Option<ClusterIdentity>) -> Result<(), Failure> {
+        if !self.supersede.is_empty() && !self.is_successor() {
+            return Err(
+                Failure::usage("--supersede requires --from or --new-cluster").hint(
+                    "restore a backup with --from BACKUP, or start without data with --new-cluster",
+                ),
+            );
+        }
         match (recorded.map(|old| old.id), self.new_cluster.flatten()) {
             (Some(old), Some(lost)) if old != lost.id => Err(Failure::usage(format!(
                 "--new-cluster names the cluster {:08x}, but the recorded cluster is {old:08x}",
@@ -183,6 +197,13 @@ impl Args {
             (_, Some(_)) => say!(
                 "warning: API keys deleted and licences revoked after the backup are valid again"
             ),
+            (Origin::Created | Origin::Unknown, None)
+                if self.is_successor() && cluster.ancestors.is_empty() =>
+            {
+                say!(
+                    "warning: the id of the lost cluster is unknown, so its clients must be restarted"
+                );
+            }
             (_, None) => {}
         }
         if cluster.hold_off_ms > 0 {

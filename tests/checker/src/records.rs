@@ -68,6 +68,8 @@ pub enum TableRecord {
     PinnedLimit(u32, u64),
     /// The names of the nodes, and the first fencing token.
     Roster(RosterRecord),
+    /// The id and the first token of each ancestor, and whether it was named; then `true` for a drill.
+    Lineage(Vec<(u32, u64, bool)>, bool),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -61,6 +61,7 @@ impl Bootstrap {
         let request = BootstrapRequest {
             members: query.members,
             hold_off_ms: query.hold_off_ms,
+            ancestors: [query.ancestors, query.supersede].concat(),
             backup,
         };
         let cluster = self.waiting.bootstrap(request).await.map_err(refused)?;
@@ -110,8 +111,9 @@ async fn receive(mut body: Incoming) -> Result<BackupFile, Problem> {
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 fn refused(error: BootstrapError) -> Problem {
     let code = match error {
+        BootstrapError::Seed(_) if error.is_retryable() => Code::NotReady,
         _ if error.is_retryable() => return Problem::new(Code::NotReady, error.to_string()),
-        BootstrapError::HasCluster { .. } => Code::ClusterConflict,
+        BootstrapError::HasCluster { .. } | BootstrapError::Seed(_) => Code::ClusterConflict,
         _ => Code::InvalidRequest,
     };
     Problem::new(code, format!("{error}; {}", error.hint()))

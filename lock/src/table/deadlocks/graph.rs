@@ -153,6 +153,7 @@ impl<'a> Graph<'a> {
             (LockMode::Permits { permits, limit }, _) => Some(limit.saturating_sub(permits) + 1),
             _ => Some(1),
         };
+        crate::mutant!(DeadlockIgnoresPermits: let threshold = threshold.and(Some(1)));
         let holders = threshold.map(|needed| Subject::Holders(key.clone(), lock, needed.into()));
         [ahead.map(Subject::Ahead), holders]
     }

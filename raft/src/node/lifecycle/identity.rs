@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
 use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::lineage::Lineage;
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::NodeName;
 use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
@@ -13,37 +14,58 @@ use evermind_storage::entry::LogIdRecord;
 use super::config::{Environment, NodeConfig, StartError, Timing};
 use crate::node::membership::admission::NoMembers;
 use crate::node::membership::enrolment;
+use crate::node::membership::succession::{self, SuccessionError};
 use crate::peer::{
     self, AddressBook, Connect, KnownAs, PeerEndpoint, Secret, Survey, Wrap, survey_all,
 };
 
-/// Asks every IP address of every seed (`host:port`) for its name and cluster, before a node has
-/// started. Returns one survey for each node that responds. Takes at most three dial timeouts: 3 s
-/// with [`Timing::LAN`].
-pub async fn survey(
-    seeds: &[String],
-    secret: Option<Secret>,
-    security: Arc<dyn Wrap>,
-    connector: Arc<dyn Connect>,
-    timing: Timing,
-) -> Vec<Survey> {
-    let identity = peer::Identity {
-        cluster: None,
-        node: 0,
-        history: DiskHistory::default(),
-        info: NodeInfo {
-            level: LEVEL_MAX,
-            ..NodeInfo::default()
-        },
-        secret,
-    };
-    let nobody = Arc::<NoMembers>::default();
-    let mut endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody);
-    endpoint.config = timing.peers.clone();
-    endpoint.connector = connector;
-    endpoint.wrap = security;
-    let (replies, _) = survey_all(&endpoint, seeds).await;
-    replies.into_iter().map(|reply| reply.survey).collect()
+/// Asks seeds (`host:port`) about their clusters, before a node has started. A call asks every IP
+/// address of every seed, and takes at most three dial timeouts: 3 s with [`Timing::LAN`].
+pub struct SeedClient(PeerEndpoint);
+
+impl SeedClient {
+    /// Creates a client that authenticates as a node without a cluster.
+    pub fn new(
+        secret: Option<Secret>,
+        security: Arc<dyn Wrap>,
+        connector: Arc<dyn Connect>,
+        timing: Timing,
+    ) -> Self {
+        let identity = peer::Identity {
+            cluster: None,
+            node: 0,
+            history: DiskHistory::default(),
+            info: NodeInfo {
+                level: LEVEL_MAX,
+                ..NodeInfo::default()
+            },
+            secret,
+        };
+        let nobody = Arc::<NoMembers>::default();
+        let mut endpoint = PeerEndpoint::new(identity, AddressBook::default(), nobody);
+        endpoint.config = timing.peers.clone();
+        endpoint.connector = connector;
+        endpoint.wrap = security;
+        Self(endpoint)
+    }
+
+    /// Checks that a new cluster with this `lineage` may start beside `seeds`.
+    ///
+    /// # Errors
+    /// If a seed has a leader, or may belong to a cluster that the operator has not named.
+    pub async fn check_succession(
+        &self,
+        seeds: &[String],
+        lineage: &Lineage,
+    ) -> Result<(), SuccessionError> {
+        succession::check(&self.0, seeds, lineage).await
+    }
+
+    /// Returns the name and the cluster of each node that responds.
+    pub async fn survey(&self, seeds: &[String]) -> Vec<Survey> {
+        let (replies, _) = survey_all(&self.0, seeds).await;
+        replies.into_iter().map(|reply| reply.survey).collect()
+    }
 }
 
 /// Waits until the node belongs to a cluster. Returns the peer addresses learned from a member.

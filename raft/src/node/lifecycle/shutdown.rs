@@ -59,9 +59,9 @@ pub enum StopReason {
     /// it sets its data aside, and waits until its name is admitted again.
     #[error("this node was removed from the cluster, and restarts with an empty data directory")]
     SetAside,
-    /// A newer cluster has the name of this node or of another member, as after a recovery.
+    /// Another cluster names this node's cluster as its ancestor, as after a recovery.
     #[error(
-        "this node's cluster is superseded: {by} belongs to a newer cluster, which has taken over its names"
+        "this node's cluster is superseded: {by} belongs to a newer cluster, which was created to replace it"
     )]
     Superseded {
         /// The peer address of a node of the newer cluster.

@@ -1,26 +1,30 @@
 //! A member's surveys of its seeds, and its reply to the surveys of others.
 //!
 //! A survey finds members that have moved. It also finds a cluster that has superseded this one.
-//! After a recovery, the old nodes may come back and still form a majority. The newer cluster has
-//! the higher first fencing token, and has admitted their names or runs on one of their members.
+//! After a recovery, the old nodes may come back and still form a majority. A cluster
+//! supersedes only its ancestors: see [`supersedes`].
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::table::LockTable;
-use evermind_storage::data_dir::{DataDirError, LocalMember, Mark};
+use evermind_storage::data_dir::{ClusterId, DataDirError, LocalMember, Mark};
 use evermind_storage::disk::Disk;
 use tokio::time::{Instant, sleep};
 
+use super::enrolment::waiting::Waiting;
+use super::succession;
 use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::state::NodeState;
-use crate::peer::{PeerClient, Survey, Surveyed, SurveyedMember, survey_all};
+use crate::peer::{Contact, PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
 
 /// The pause between two surveys doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// After this time without a leader, a cluster is not merely holding an election.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns this member's reply to a survey.
 pub(crate) fn describe(state: &NodeState, own: &LocalMember) -> Survey {
@@ -49,16 +53,32 @@ fn first_token(table: &LockTable, own: &LocalMember) -> u64 {
     table.first_token().max(own.first_token)
 }
 
-/// Returns `true` if the cluster of the node `other` has taken the place of the cluster of `own`.
-fn supersedes(other: &Survey, own: &Survey) -> bool {
-    let admits = |cluster: &Survey, node: &Survey| {
-        (node.name.as_ref()).is_some_and(|name| cluster.admitted.contains(name))
-    };
-    // The operator removes the names of machines that are not expected back. The node from which
-    // the cluster was recovered still has its name. A name that is only pending proves nothing.
-    let has_joined = own.members.is_empty() || own.members.iter().any(|m| m.name == other.name);
-    other.first_token > own.first_token
-        && (admits(other, own) || (admits(own, other) && has_joined))
+/// Returns this member's reply to a survey by the node `from`, which runs release 0.2.0. That release
+/// stops for any cluster with a higher first token, so an unrelated cluster is not told the token.
+pub(crate) fn describe_to_old(state: &NodeState, own: &LocalMember, from: &Contact) -> Survey {
+    let mut survey = describe(state, own);
+    if from
+        .cluster
+        .is_some_and(|other| other != own.cluster && !succession_of(state).lineage.names(other))
+    {
+        survey.first_token = 0;
+    }
+    survey
+}
+
+pub(crate) fn succession_of(state: &NodeState) -> Succession {
+    Succession {
+        lineage: state.table.read(|table| table.lineage().clone()),
+        has_leader: state.leader() != LeaderHint::None,
+    }
+}
+
+/// Returns `true` if the nodes of `cluster` must stop for the cluster `other`. Unless an operator
+/// has named `cluster`, it stops only if it does not serve and its successor does.
+fn supersedes(other: &Succession, cluster: ClusterId, is_leaderless: bool) -> bool {
+    evermind_lock::mutant!(SupersededKeepsServing: return false);
+    let ancestor = other.lineage.ancestor(cluster);
+    ancestor.is_some_and(|ancestor| ancestor.is_named || (is_leaderless && other.has_leader))
 }
 
 pub(crate) struct Seeds {
@@ -74,20 +94,41 @@ pub(crate) struct Seeds {
 impl Seeds {
     /// Runs the first survey of a node with seeds. Call it before consensus runs, so that a
     /// superseded node neither votes nor grants. Such a node marks its data directory at `path`.
+    ///
+    /// At the first start after a restore (`is_restored`), waits until the seeds allow a new cluster.
     pub(crate) async fn check_at_start(
         &self,
         disk: &dyn Disk,
         path: &Path,
+        is_restored: bool,
+        waiting: &Waiting,
     ) -> Result<(), DataDirError> {
-        if !self.configured.is_empty()
-            && let Err(reason) = self.survey().await
-        {
-            tracing::error!("{reason}");
-            Mark::Superseded.write(disk, path)?;
-            let marker = Mark::Superseded.path_in(path);
-            return Err(DataDirError::Superseded { marker });
+        if self.configured.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let lineage = succession_of(&self.state).lineage;
+        loop {
+            if let Err(reason) = self.survey(true).await {
+                tracing::error!("{reason}");
+                Mark::Superseded.write(disk, path)?;
+                let marker = Mark::Superseded.path_in(path);
+                return Err(DataDirError::Superseded { marker });
+            }
+            evermind_lock::mutant!(RestoreIgnoresSeeds: return Ok(()));
+            if !is_restored {
+                return Ok(());
+            }
+            let Err(error) =
+                succession::check(self.peers.endpoint(), &self.configured, &lineage).await
+            else {
+                return Ok(());
+            };
+            waiting.set_reason(format!(
+                "the restored cluster does not start yet: {error}; hint: {}",
+                error.hint()
+            ));
+            sleep(2 * PAUSE_MIN).await;
+        }
     }
 
     /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.
@@ -96,7 +137,9 @@ impl Seeds {
             return;
         }
         let mut leader = self.state.leader.subscribe();
+        let mut changes = leader.clone();
         let mut pause = PAUSE_MIN;
+        let mut had_leader = Instant::now();
         loop {
             sleep(pause).await;
             let idle_since = Instant::now();
@@ -114,24 +157,36 @@ impl Seeds {
             } else {
                 (pause * 2).min(PAUSE_MAX)
             };
-            if let Err(reason) = self.survey().await {
+            if changes.borrow_and_update().has_changed() || self.state.leader() != LeaderHint::None
+            {
+                had_leader = Instant::now();
+            }
+            if let Err(reason) = self.survey(had_leader.elapsed() >= LEADERLESS_AFTER).await {
                 return self.state.shutdown.request(reason);
             }
         }
     }
 
     /// Surveys the seeds once. Fails if another cluster has superseded this node's cluster.
-    async fn survey(&self) -> Result<(), StopReason> {
+    async fn survey(&self, is_leaderless: bool) -> Result<(), StopReason> {
         let mut addresses = [self.configured.as_slice(), &self.join].concat();
         if !self.configured.is_empty() {
             // The machine on which the cluster was recovered need not be a seed.
             let book = &self.peers.endpoint().addresses;
             addresses.extend(book.nodes().into_iter().filter_map(|node| book.get(node)));
         }
-        for reply in survey_all(self.peers.endpoint(), &addresses).await.0 {
+        let (replies, _) = survey_all(self.peers.endpoint(), &addresses).await;
+        let mut members = replies
+            .iter()
+            .filter(|reply| reply.survey.cluster == Some(self.own.cluster));
+        let is_leaderless = is_leaderless && !members.any(|member| member.succession.has_leader);
+        for reply in replies {
             match reply.survey.cluster {
                 Some(cluster) if cluster == self.own.cluster => self.learn(reply),
-                Some(_) if self.is_superseded_by(&reply.survey) => {
+                Some(_)
+                    if !self.configured.is_empty()
+                        && supersedes(&reply.succession, self.own.cluster, is_leaderless) =>
+                {
                     return Err(StopReason::Superseded { by: reply.address });
                 }
                 Some(_) if self.state.log_throttle.allow(0, "foreign seed") => tracing::warn!(
@@ -142,11 +197,6 @@ impl Seeds {
             }
         }
         Ok(())
-    }
-
-    fn is_superseded_by(&self, other: &Survey) -> bool {
-        evermind_lock::mutant!(SupersededKeepsServing: return false);
-        !self.configured.is_empty() && supersedes(other, &describe(&self.state, &self.own))
     }
 
     /// Takes addresses and names from a node of this cluster. Every connection to such an address
@@ -173,32 +223,23 @@ impl Seeds {
 
 #[cfg(test)]
 mod tests {
+    use evermind_lock::lineage::Lineage;
+
     use super::*;
 
-    /// The survey of the node `members[0]`.
-    fn survey(first_token: u64, members: &[&str], pending: &[&str]) -> Survey {
-        let name = |text: &&str| text.parse().ok();
-        let member = |text| SurveyedMember {
-            node: 1,
-            name: name(text),
-            peer: String::new(),
-        };
-        Survey {
-            name: name(&members[0]),
-            cluster: None,
-            first_token,
-            admitted: members.iter().chain(pending).filter_map(name).collect(),
-            members: members.iter().map(member).collect(),
-            wall_ms: 0,
-        }
-    }
-
     #[test]
-    fn only_a_newer_cluster_that_shares_a_member_supersedes() {
-        let own = survey(5, &["b", "a"], &["x"]);
-        assert!(supersedes(&survey(6, &["y"], &["b"]), &own));
-        assert!(supersedes(&survey(6, &["a"], &[]), &own));
-        assert!(!supersedes(&survey(4, &["a"], &["b"]), &own));
-        assert!(!supersedes(&survey(6, &["x"], &[]), &own));
+    fn only_a_named_ancestor_stops_while_it_has_a_leader() {
+        let old = [1; 16];
+        let mut new = Succession {
+            lineage: Lineage::default().of_successor(old, &[]),
+            has_leader: true,
+        };
+        assert!(!supersedes(&new, [2; 16], true));
+        assert!(!supersedes(&new, old, false));
+        assert!(supersedes(&new, old, true));
+        new.has_leader = false;
+        assert!(!supersedes(&new, old, true));
+        new.lineage.ancestors[0].is_named = true;
+        assert!(supersedes(&new, old, false));
     }
 }

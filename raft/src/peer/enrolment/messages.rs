@@ -1,6 +1,7 @@
 //! Survey, bootstrap and join messages: see the [parent module](super).
 
 use evermind_lock::command::NodeId;
+use evermind_lock::lineage::Lineage;
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_storage::data_dir::{BootstrapPlan, ClusterId};
@@ -53,6 +54,8 @@ pub enum EnrolRequest {
         /// The name of the node.
         name: NodeName,
     },
+    /// Requests the receiver's [`Survey`] with its [`Succession`]. Needs cluster version 3.
+    FullSurvey,
 }
 
 /// The reply to an [`EnrolRequest`].
@@ -78,6 +81,8 @@ pub enum EnrolReply {
     NotNow(String),
     /// The reply to [`EnrolRequest::Survey`].
     Survey(Survey),
+    /// The reply to [`EnrolRequest::FullSurvey`].
+    FullSurvey(Survey, Succession),
 }
 
 /// A node's description of itself and its cluster. It comes from local state, which may be stale.
@@ -106,4 +111,13 @@ pub struct SurveyedMember {
     pub name: Option<NodeName>,
     /// The recorded peer address, `host:port`; may be empty.
     pub peer: String,
+}
+
+/// The facts about a node's cluster that decide whether it supersedes another, or can be superseded.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Succession {
+    /// The clusters that the node's cluster has succeeded.
+    pub lineage: Lineage,
+    /// True if the node is the leader or hears from one.
+    pub has_leader: bool,
 }

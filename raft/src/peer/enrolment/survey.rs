@@ -4,14 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::level::LEVEL_2;
+use evermind_lock::level::{LEVEL_2, LEVEL_3};
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::call;
-use super::messages::{EnrolReply, EnrolRequest, Survey};
+use super::messages::{EnrolReply, EnrolRequest, Succession, Survey};
 use crate::peer::auth::certificate::host_of;
 use crate::peer::auth::identity::Contact;
 use crate::peer::endpoint::PeerEndpoint;
@@ -27,6 +27,8 @@ pub(crate) struct Surveyed {
     pub(crate) target: String,
     pub(crate) contact: Contact,
     pub(crate) survey: Survey,
+    /// Empty for a release before cluster version 3.
+    pub(crate) succession: Succession,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -94,6 +96,7 @@ async fn survey_one(
     let ended = timeout(limit, handshake).await;
     let (mut reader, mut writer, contact) =
         ended.map_err(|_| ConnectionError::TooSlow(limit))??;
+    let mut succession = Succession::default();
     let survey = if contact.info.level < LEVEL_2 {
         // Release 0.1.0 would log the request as a protocol violation.
         Survey {
@@ -101,7 +104,16 @@ async fn survey_one(
             ..Survey::default()
         }
     } else {
-        match call(&mut reader, &mut writer, &EnrolRequest::Survey, limit).await? {
+        let request = if contact.info.level < LEVEL_3 {
+            EnrolRequest::Survey
+        } else {
+            EnrolRequest::FullSurvey
+        };
+        match call(&mut reader, &mut writer, &request, limit).await? {
+            EnrolReply::FullSurvey(survey, reported) => {
+                succession = reported;
+                survey
+            }
             EnrolReply::Survey(survey) => survey,
             _ => return Err(SurveyError::Unexpected),
         }
@@ -119,5 +131,6 @@ async fn survey_one(
         target,
         contact,
         survey,
+        succession,
     })
 }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use evermind_client::{
-    BOOTSTRAP_BACKUP_BYTES_MAX, Client, ClusterInfo, Code, ConnectError, Endpoint, Error,
+    BOOTSTRAP_BACKUP_BYTES_MAX, Client, ClusterIdentity, ClusterInfo, Code, ConnectError, Endpoint,
+    Error,
 };
 use evermind_process::exit::{Failure, UNAVAILABLE};
 use evermind_server::PeerAddress;
@@ -38,6 +39,9 @@ pub(super) struct Plan<'a> {
     pub(super) backup: Option<&'a Path>,
     /// True if an earlier cluster may have granted locks.
     pub(super) is_successor: bool,
+    /// The recorded cluster, which the new cluster succeeds.
+    pub(super) ancestor: Option<ClusterIdentity>,
+    pub(super) supersede: &'a [ClusterIdentity],
     /// An error if no cluster may be created.
     pub(super) permission: Result<(), Failure>,
 }
@@ -200,7 +204,14 @@ impl<'a> Creation<'a> {
         let client = client.with_response_timeout(timeout.max(REQUEST_TIMEOUT_MIN));
         let mut first = None;
         for url in candidates {
-            let asked = client.bootstrap(url, &members, self.plan.hold_off_ms, self.backup.clone());
+            let asked = client.bootstrap(
+                url,
+                &members,
+                self.plan.hold_off_ms,
+                self.backup.clone(),
+                self.plan.ancestor.as_slice(),
+                self.plan.supersede,
+            );
             match asked.await {
                 Err(error) if error.code() == Some(&Code::InvalidRequest) => {
                     first.get_or_insert(error);

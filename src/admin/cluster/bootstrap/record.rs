@@ -64,21 +64,24 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Replaces the `recorded` cluster with the `running` cluster. Fails if that is an older one.
+    /// Replaces the `recorded` cluster with the `running` cluster. Fails unless that is the same
+    /// cluster, or has the recorded cluster among its `ancestors`.
     pub(super) async fn advance(
         &self,
         recorded: Option<ClusterIdentity>,
         running: ClusterIdentity,
+        ancestors: &[String],
     ) -> Result<(), Failure> {
         match recorded {
-            Some(old) if running.first_token > old.first_token => {}
+            Some(old) if ancestors.contains(&format!("{:08x}", old.id)) => {}
+            Some(old) if running.id == old.id && running.first_token > old.first_token => {}
             Some(old) if running.id == old.id => return Ok(()),
             Some(old) => {
                 return Err(Failure::new(format!(
-                    "the nodes belong to the cluster {:08x}, which is not newer than the recorded cluster {:08x}",
+                    "the nodes belong to the cluster {:08x}, which does not succeed the recorded cluster {:08x}",
                     running.id, old.id
                 ))
-                .hint("check the addresses and the nodes' clocks; if these are nodes from before a restore, stop them")
+                .hint("check the addresses; if these are nodes from before a restore, stop them; if this cluster is the right one, correct the record")
                 .code(UNAVAILABLE));
             }
             None => {}

@@ -198,6 +198,10 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             PINNED_LIMITS_MAX * record((14_u8, long()), (15_u8, PERMITS_MAX, N))
         },
         RecordKey::ReservedNode(_) => MEMBERS_MAX * record((12_u8, N), (12_u8, N)),
+        RecordKey::Lineage => {
+            let ancestors = vec![(u32::MAX, N, true); evermind_lock::lineage::ANCESTORS_MAX];
+            record(17_u8, (17_u8, ancestors, false))
+        },
         RecordKey::Roster => {
             // A label has at most 63 bytes.
             let name = || "x.".repeat(NODE_NAME_BYTES_MAX / 2) + "x";

@@ -1,62 +1,92 @@
-//! A bootstrap from a backup. The coordinator alone restores it, and the others join by name.
+//! The bootstrap of a successor. The coordinator alone writes its state, and the others join by name.
 
 use std::sync::Arc;
 
 use evermind_lock::audit::{AuditEntry, AuditEvent};
+use evermind_lock::limits::FENCING_TOKEN_MAX;
+use evermind_lock::lineage::Lineage;
 use evermind_lock::names::AuditText;
-use evermind_lock::table::Restoration;
+use evermind_lock::table::{Frozen, Restoration};
 use evermind_storage::blocking::offload;
-use evermind_storage::data_dir::{BootstrapPlan, DataDir};
+use evermind_storage::data_dir::{BootstrapPlan, ClusterId, DataDir};
+use evermind_storage::entry::LogIdRecord;
 use evermind_storage::restore::{NewCluster, OldState, default_hold_off_ms, write_into};
 use evermind_storage::state_machine::BackupFile;
 
 use super::checks::first_token;
 use super::error::BootstrapError;
+use super::waiting::BootstrapRequest;
 use crate::node::lifecycle::config::{Environment, StartError};
 
-/// A backup that is loaded and ready to be written.
+/// The state of a successor, ready to be written.
 pub(super) struct Restore {
     old: OldState,
     new: NewCluster,
     at_ms: u64,
+    /// The name of the event in the audit log.
+    action: &'static str,
 }
 
 impl Restore {
-    /// Loads `backup` as the state of the cluster in `plan`.
+    /// Prepares the state of the cluster in `plan`. Returns `None` if it succeeds no cluster.
     pub(super) async fn load(
         environment: &Environment,
-        backup: BackupFile,
+        request: BootstrapRequest,
         plan: &BootstrapPlan,
-        hold_off_ms: Option<u64>,
-    ) -> Result<Self, BootstrapError> {
-        let header = backup.header().clone();
-        let last = header.state.last_applied;
-        let last = last.ok_or_else(|| BootstrapError::Backup("it is empty".to_owned()))?;
-        let load = move || backup.load().map(|table| table.freeze());
-        let table = offload(&*environment.executor, "load-backup", load).await;
-        let table = table.map_err(|error| BootstrapError::Backup(error.to_string()))?;
+    ) -> Result<Option<Self>, BootstrapError> {
         let at_ms = environment.clocks.wall_ms();
-        let age_ms = at_ms.checked_sub(header.wall_ms).ok_or_else(|| {
-            BootstrapError::Clock("this node's clock shows a time before the backup".to_owned())
-        })?;
-        let restoration = Restoration {
-            token_floor: first_token(table.next_fencing_token(), age_ms, at_ms)?,
-            hold_off_ms: hold_off_ms.unwrap_or_else(|| default_hold_off_ms(&table)),
+        let (mut old, token_floor, action) = match request.backup {
+            Some(backup) => {
+                let age_ms = at_ms.checked_sub(backup.header().wall_ms).ok_or_else(|| {
+                    BootstrapError::Clock(
+                        "this node's clock shows a time before the backup".to_owned(),
+                    )
+                })?;
+                let old = read(environment, backup)
+                    .await?
+                    .into_successor(&request.ancestors);
+                let token_floor = first_token(old.table.next_fencing_token(), age_ms, at_ms)?;
+                (old, token_floor, "restore-backup")
+            }
+            None if request.ancestors.is_empty() => return Ok(None),
+            None => {
+                let table = Frozen::of_lost_cluster(plan.global_prefix.clone());
+                let old = OldState {
+                    cluster: ClusterId::default(),
+                    last: LogIdRecord { term: 1, index: 1 },
+                    table: table.with_lineage(Lineage::new(request.ancestors)),
+                };
+                (old, plan.first_token, "new-cluster")
+            }
         };
+        let token_floor = old.table.lineage().token_floor(token_floor);
+        if token_floor >= FENCING_TOKEN_MAX / 2 {
+            let why = "the first fencing token of an ancestor is too high";
+            return Err(BootstrapError::Invalid(why.to_owned()));
+        }
+        let hold_off_ms = request
+            .hold_off_ms
+            .unwrap_or_else(|| default_hold_off_ms(&old.table));
         let names = plan.members.iter().filter_map(|member| member.name.clone());
-        Ok(Self {
-            old: OldState {
-                cluster: header.cluster,
-                last,
-                table: table.with_admitted_names(names),
+        old.table = old.table.with_admitted_names(names);
+        let new = NewCluster {
+            id: plan.cluster,
+            disk: 0,
+            restoration: Restoration {
+                token_floor,
+                hold_off_ms,
             },
-            new: NewCluster {
-                id: plan.cluster,
-                disk: 0,
-                restoration,
-            },
+        };
+        Ok(Some(Self {
+            old,
+            new,
             at_ms,
-        })
+            action,
+        }))
+    }
+
+    pub(super) fn lineage(&self) -> &Lineage {
+        self.old.table.lineage()
     }
 
     /// Makes `dir` the directory of the restored cluster's only member. Blocks.
@@ -76,7 +106,7 @@ impl Restore {
                 by: text("bootstrap"),
                 address: text(""),
                 request: text(""),
-                action: text("restore-backup"),
+                action: text(self.action),
                 details: text(&format!("floor={token_floor} hold-off={hold_off_ms}ms")),
             },
             outcome: Some(text("done")),
@@ -87,8 +117,23 @@ impl Restore {
         tracing::info!(
             token_floor,
             hold_off_ms,
-            "restored the cluster from a backup"
+            action = self.action,
+            "created the successor of a lost cluster"
         );
         Ok(())
     }
+}
+
+async fn read(environment: &Environment, backup: BackupFile) -> Result<OldState, BootstrapError> {
+    let cluster = backup.header().cluster;
+    let last = backup.header().state.last_applied;
+    let last = last.ok_or_else(|| BootstrapError::Backup("it is empty".to_owned()))?;
+    let load = move || backup.load().map(|table| table.freeze());
+    let table = offload(&*environment.executor, "load-backup", load).await;
+    let table = table.map_err(|error| BootstrapError::Backup(error.to_string()))?;
+    Ok(OldState {
+        cluster,
+        last,
+        table,
+    })
 }

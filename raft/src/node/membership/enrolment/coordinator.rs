@@ -27,6 +27,7 @@ use super::initial_members::survey_members;
 use super::newcomer::Newcomer;
 use super::waiting::BootstrapRequest;
 use crate::node::lifecycle::config::{HAS_CLUSTER, StartError};
+use crate::node::membership::succession;
 use crate::peer::{EnrolReply, EnrolRequest, Surveyed, ask};
 
 /// Timeout for a member's reply, which follows a durable write.
@@ -136,11 +137,11 @@ async fn attempt(
         first_token,
         hold_off_ms: request.hold_off_ms.unwrap_or_default(),
     };
-    let mut restore = None;
-    if let Some(backup) = request.backup {
-        let load = Restore::load(node.environment, backup, &plan, request.hold_off_ms);
-        restore = Some(Box::new(load.await?));
-    }
+    let restore = Restore::load(node.environment, request, &plan)
+        .await?
+        .map(Box::new);
+    let lineage = restore.as_ref().map(|restore| restore.lineage().clone());
+    succession::check(node.endpoint, node.seeds, &lineage.unwrap_or_default()).await?;
 
     // 2. Propose.
     if !node.accept(plan.cluster) {

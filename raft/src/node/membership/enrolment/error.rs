@@ -1,5 +1,7 @@
 //! The errors of a bootstrap request.
 
+use crate::node::membership::succession::SuccessionError;
+
 /// The reason why a bootstrap request created no cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
@@ -18,7 +20,10 @@ pub enum BootstrapError {
     /// effect.
     #[error("the node is still starting, or another bootstrap is in progress")]
     Busy,
-    /// An initial member or a seed has a cluster already.
+    /// A seed belongs to a cluster, or may do so.
+    #[error(transparent)]
+    Seed(#[from] SuccessionError),
+    /// An initial member has a cluster already.
     #[error("{address} already belongs to a cluster")]
     HasCluster {
         /// The node's peer address, or its id if only that is known.
@@ -43,12 +48,16 @@ pub enum BootstrapError {
 impl BootstrapError {
     /// Returns `true` if the same request may succeed later without the operator's help.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Busy)
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::Busy | Self::Seed(SuccessionError::Silent { .. })
+        )
     }
 
     /// Returns advice for the operator on how to fix the error.
-    pub fn hint(&self) -> &'static str {
-        match self {
+    pub fn hint(&self) -> String {
+        let hint = match self {
+            Self::Seed(error) => return error.hint(),
             Self::Invalid(_) => {
                 "list each initial member once, by the host and peer port that it advertises"
             }
@@ -69,6 +78,7 @@ impl BootstrapError {
             Self::Backup(_) => {
                 "check the file with `evermind backup verify`, or use another backup"
             }
-        }
+        };
+        hint.to_owned()
     }
 }

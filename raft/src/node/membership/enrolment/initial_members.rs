@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::command::NodeId;
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 
 use super::checks::Listed;
 use super::error::BootstrapError;
 use super::newcomer::Newcomer;
-use crate::peer::{Contact, SurveyError, Surveyed, survey, survey_all};
+use crate::peer::{Contact, Succession, SurveyError, Surveyed, survey};
 
-/// Surveys the members. Fails unless each of them responds, and no member or seed has a cluster.
+/// Surveys the members. Fails unless each of them responds, and none has a cluster.
 pub(super) async fn survey_members(
     node: &Newcomer<'_>,
     members: &BTreeMap<NodeId, String>,
@@ -37,10 +37,11 @@ pub(super) async fn survey_members(
             target: address.clone(),
             contact,
             survey: node.survey(),
+            succession: Succession::default(),
         }])
     });
-    let (results, (seeds, _)) = join(join_all(surveys), survey_all(endpoint, node.seeds)).await;
-    let mut replies = results.iter().flatten().flatten().chain(&seeds);
+    let results = join_all(surveys).await;
+    let mut replies = results.iter().flatten().flatten();
     let taken = replies.find(|reply| reply.survey.cluster.is_some());
     let claimed = || node.nobody.claimed_by().map(|by| format!("node {by}"));
     if let Some(address) = taken.map(|reply| reply.address.clone()).or_else(claimed) {

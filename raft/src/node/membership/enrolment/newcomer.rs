@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::waiting::Waiting;
 use crate::node::lifecycle::config::{Environment, HAS_CLUSTER, JoinConfig};
 use crate::node::membership::admission::NoMembers;
-use crate::peer::{EnrolReply, EnrolRequest, PeerEndpoint, Survey};
+use crate::peer::{EnrolReply, EnrolRequest, PeerEndpoint, Succession, Survey};
 
 pub(super) struct Newcomer<'a> {
     /// The configured node id, if any.
@@ -126,6 +126,9 @@ impl Newcomer<'_> {
         let refused = |why: &str| EnrolReply::Refused(why.to_owned());
         let cluster = match &request {
             EnrolRequest::Survey => return EnrolReply::Survey(self.survey()),
+            EnrolRequest::FullSurvey => {
+                return EnrolReply::FullSurvey(self.survey(), Succession::default());
+            }
             EnrolRequest::Join { .. }
             | EnrolRequest::JoinReplacing { .. }
             | EnrolRequest::JoinByName { .. } => {

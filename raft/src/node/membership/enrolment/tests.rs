@@ -113,6 +113,7 @@ fn members(change: impl FnOnce(&mut Surveyed)) -> BTreeMap<u64, Surveyed> {
                 history,
                 info,
             },
+            succession: crate::peer::Succession::default(),
             survey: Survey {
                 name: name.parse().ok(),
                 wall_ms: NOW_MS,

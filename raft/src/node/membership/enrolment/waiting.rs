@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::lineage::Ancestor;
 use evermind_storage::data_dir::ClusterId;
 use evermind_storage::state_machine::BackupFile;
 use parking_lot::Mutex;
@@ -27,6 +28,9 @@ pub struct BootstrapRequest {
     pub hold_off_ms: Option<u64>,
     /// The state of the new cluster. This node restores it, and the other members then join.
     pub backup: Option<BackupFile>,
+    /// The clusters that the new cluster replaces, in addition to the backup's cluster. If there are
+    /// any, this node starts alone as with a backup.
+    pub ancestors: Vec<Ancestor>,
 }
 
 /// A request, and the channel for its error. Success is reported with [`Waiting::end`].
