@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue};
 
 const HEADER: &str = "evermind-cluster";
 
-/// The cluster with the highest first fencing token that any client has seen.
+/// The first cluster that any client has seen, or its latest successor.
 #[derive(Debug)]
 pub struct KnownCluster {
     /// False for clients that predate the header.
@@ -34,6 +34,11 @@ impl KnownCluster {
         self.newest().as_ref().map_or(0, |(first, _)| *first)
     }
 
+    /// The id of the cluster that requests name.
+    pub fn id(&self) -> Option<String> {
+        self.newest().as_ref().map(|(_, id)| id.clone())
+    }
+
     /// Names the known cluster in the headers of a request.
     pub(super) fn name_in(&self, headers: &mut HeaderMap) {
         if let Some((_, id)) = &*self.newest() {
@@ -42,7 +47,7 @@ impl KnownCluster {
         }
     }
 
-    /// Reads the headers of a response. Returns `false` if they name an older cluster.
+    /// Reads the headers of a response. Returns `false` if they name an unrelated cluster.
     pub(super) fn learn(&self, headers: &HeaderMap) -> bool {
         let value = headers.get(HEADER).filter(|_| self.is_named);
         let Some(text) = value.map(|value| value.to_str().expect("an ASCII header")) else {
@@ -50,7 +55,12 @@ impl KnownCluster {
         };
         let (id, first) = text.split_once('/').expect("an id and a first token");
         let first = first.parse().expect("a decimal token");
-        if first > self.first_token() {
+        let ancestors = headers
+            .get("evermind-ancestors")
+            .and_then(|ids| ids.to_str().ok());
+        let is_ancestor =
+            |known: String| ancestors.is_some_and(|ids| ids.split(',').any(|id| id == known));
+        if self.id().map_or(first > 0, is_ancestor) {
             *self.newest() = Some((first, id.to_owned()));
         }
         self.newest().as_ref().is_none_or(|(_, known)| known == id)

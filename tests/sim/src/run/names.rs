@@ -36,7 +36,7 @@ impl Names {
         let bootstrap = Bootstrap {
             members: world.seeds(),
             hold_off_ms: rng.chance(200).then_some(SHORT_HOLD_OFF_MS),
-            backup: None,
+            ..Bootstrap::default()
         };
         names.operator = Some(world.add_client(|clients| bootstrap.repeat(clients)));
         let victim = rng.between(1, world.layout.voters);

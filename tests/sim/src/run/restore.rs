@@ -10,6 +10,7 @@ mod bootstrap;
 mod command;
 mod losses;
 mod scene;
+mod slips;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use evermind_lock::outcome::{MemberRefusal, Outcome as Decided, Refusal};
 use evermind_storage::restore::default_hold_off_ms;
 use evermind_storage::state_machine::BackupFile;
 
+use self::command::Flag;
 use self::scene::{SECOND_US, Scene};
 use super::Report;
 use super::verdict::Outcome;
@@ -196,7 +198,10 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
     let backup = backup.try_recv().ok().flatten();
     let backup = backup.ok_or("no backup: the download failed")?;
     match loss {
-        Loss::AllDisks => scene.lose_all_disks()?,
+        Loss::AllDisks => {
+            scene.make_slips(&backup)?;
+            scene.lose_all_disks()?;
+        }
         Loss::TwoDisks => scene.lose_two_disks()?,
         Loss::Outage { .. } | Loss::WithFlags => {
             for id in NODES {
@@ -261,8 +266,19 @@ fn recover(
             if world.places[&NODES[0]].host.is_running() {
                 world.power_off(NODES[0]);
             }
-            let restored =
-                command::restore(world, &scene.rng, &backup, given_ms.unwrap_or(default_ms));
+            let are_seeds_up = world.places[&NODES[1]].host.is_running();
+            let flag = if are_seeds_up {
+                Flag::None
+            } else {
+                Flag::Supersede
+            };
+            let restored = command::restore(
+                world,
+                &scene.rng,
+                &backup,
+                given_ms.unwrap_or(default_ms),
+                flag,
+            );
             restored.map_err(|why| failed(&why))?;
             world.start(NODES[0]);
             scene.until("the restored node leads", |world| world.leader().is_some())?;
@@ -277,6 +293,7 @@ fn recover(
                 members,
                 hold_off_ms: given_ms,
                 backup: Some(bytes),
+                ancestor: None,
             })?;
             "bootstrap from a backup"
         }
@@ -285,6 +302,7 @@ fn recover(
                 members,
                 hold_off_ms: given_ms.or(Some(default_ms)),
                 backup: None,
+                ancestor: scene.world.clients.cluster.id(),
             })?;
             "bootstrap of a new cluster after a loss"
         }

@@ -25,6 +25,8 @@ pub struct Bootstrap {
     pub hold_off_ms: Option<u64>,
     /// The backup to restore.
     pub backup: Option<Bytes>,
+    /// The id of the lost cluster, as the operator has recorded it.
+    pub ancestor: Option<String>,
 }
 
 impl Bootstrap {
@@ -32,7 +34,9 @@ impl Bootstrap {
     pub async fn send(&self, clients: &Clients, node: HostId) -> Response {
         let hold_off = self.hold_off_ms.map(|ms| format!("&holdOff={ms}"));
         let (members, hold_off) = (self.members.join(","), hold_off.unwrap_or_default());
-        let path = format!("/admin/cluster/bootstrap?members={members}{hold_off}");
+        let ancestor = self.ancestor.as_ref().map(|id| format!("&ancestors={id}"));
+        let ancestor = ancestor.unwrap_or_default();
+        let path = format!("/admin/cluster/bootstrap?members={members}{hold_off}{ancestor}");
         let mut request = Request::post(path)
             .header(header::HOST, "evermind")
             .header(header::AUTHORIZATION, format!("Bearer {ADMIN_TOKEN}"));

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use evermind_lock::audit::{AuditEntry, AuditEvent};
+use evermind_lock::lineage::{Ancestor, Lineage, short_id};
 use evermind_lock::names::AuditText;
 use evermind_lock::table::Restoration;
 use evermind_raft::node::Clocks as _;
@@ -17,12 +18,21 @@ use crate::rng::Rng;
 use crate::trace;
 use crate::world::World;
 
-/// Does on the first machine what `evermind restore` does.
+/// The flags of the command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flag {
+    None,
+    Supersede,
+    Drill,
+}
+
+/// Does on the first machine what `evermind restore` does without `--config`: it asks no seed.
 pub(super) fn restore(
     world: &mut World,
     rng: &Rng,
     backup: &BackupFile,
     hold_off_ms: u64,
+    flag: Flag,
 ) -> anyhow::Result<()> {
     let header = backup.header();
     let last = header.state.last_applied;
@@ -30,6 +40,19 @@ pub(super) fn restore(
         cluster: header.cluster,
         last: last.ok_or_else(|| anyhow::anyhow!("the backup is empty"))?,
         table: backup.load()?.freeze(),
+    };
+    let named = Ancestor {
+        id: short_id(old.cluster),
+        first_token: 0,
+        is_named: true,
+    };
+    let old = match flag {
+        Flag::None => old.into_successor(&[]),
+        Flag::Supersede => old.into_successor(&[named]),
+        Flag::Drill => OldState {
+            table: old.table.with_lineage(Lineage::DRILL),
+            ..old
+        },
     };
     let place = world.places.get_mut(&NODES[0]).expect("a node");
     let (now_ms, next) = (place.host.clock().wall_ms(), old.table.next_fencing_token());

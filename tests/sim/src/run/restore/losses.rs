@@ -16,7 +16,7 @@ use crate::net::HostId;
 use crate::node::{Ended, NODES, name};
 
 /// The nodes that keep their disks in an outage. They are a majority of the old cluster.
-const OLD: [HostId; 2] = [NODES[1], NODES[2]];
+pub(super) const OLD: [HostId; 2] = [NODES[1], NODES[2]];
 
 impl Scene {
     /// Wipes all disks. The nodes must wait for an operator.
@@ -59,7 +59,7 @@ impl Scene {
         self.wipe(survivor)
     }
 
-    fn check_waiting(&self, empty: &[HostId]) -> Result<(), String> {
+    pub(super) fn check_waiting(&self, empty: &[HostId]) -> Result<(), String> {
         match empty
             .iter()
             .find(|id| !self.world.places[id].waits_because(""))
@@ -140,7 +140,7 @@ impl Scene {
         Ok(())
     }
 
-    fn cut_off_old_nodes(&self, is_cut: bool) {
+    pub(super) fn cut_off_old_nodes(&self, is_cut: bool) {
         for (from, to) in OLD
             .into_iter()
             .flat_map(|id| [(NODES[0], id), (id, NODES[0])])
