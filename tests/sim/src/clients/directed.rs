@@ -10,6 +10,7 @@ pub mod bystanders;
 mod cycles;
 pub mod hostile;
 pub mod inspector;
+pub mod late_read;
 pub mod rare;
 pub mod survivors;
 

@@ -80,6 +80,7 @@ const SITUATIONS: &[&str] = &[
     "restore beside a leader waits",
     "drill beside a leader",
     "bootstrap with silent seeds refused",
+    "read during an earlier read index",
     "setup Names",
     "setup Version1",
     "stray machine waits",

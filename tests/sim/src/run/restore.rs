@@ -31,6 +31,7 @@ use super::verdict::Outcome;
 use crate::chaos::is_whole;
 use crate::clients::KnownCluster;
 use crate::clients::directed::bootstrap::Bootstrap;
+use crate::clients::directed::late_read;
 use crate::clients::directed::survivors::{self, Plan};
 use crate::node::NODES;
 use crate::rng::Rng;
@@ -194,7 +195,16 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
     scene.pause(3 * SECOND_US, 6 * SECOND_US)?;
     let backup_began = scene.now();
     let mut backup = scene.world.add_client(survivors::back_up);
+    // These seeds have no random faults, so a client can arrange the timing.
+    let leader = scene.world.leader().unwrap_or(NODES[0]);
+    let follower = scene.world.others(leader)[0];
+    let mut late_read = scene
+        .world
+        .add_client(move |clients| late_read::check(clients, leader, follower));
     scene.pause(2 * SECOND_US, 5 * SECOND_US)?;
+    if late_read.try_recv().unwrap_or(Ok(false))? {
+        scene.reached.push("read during an earlier read index");
+    }
     let backup = backup.try_recv().ok().flatten();
     let backup = backup.ok_or("no backup: the download failed")?;
     match loss {

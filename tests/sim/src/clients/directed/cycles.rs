@@ -26,6 +26,10 @@ pub(super) const KEYS: [&str; 5] = [
 pub(super) async fn work(caller: Caller) {
     let rng = &caller.rng;
     for round in (0..u64::MAX).take_while(|_| !caller.clients.is_over()) {
+        if round % 3 == 1 {
+            false_cycle(&caller, round).await;
+            continue;
+        }
         let mut keys = KEYS.to_vec();
         let size = rng.pick(&[2, 2, 3]);
         while keys.len() > size {
@@ -44,6 +48,39 @@ pub(super) async fn work(caller: Caller) {
         parties.join_all().await;
         sleep_ms(rng.between(100, 900)).await;
     }
+}
+
+/// Forms a cycle through the semaphore that is no deadlock: a third holder has enough permits.
+async fn false_cycle(caller: &Caller, round: u64) {
+    let lock = json!({"key": KEYS[0]});
+    let permits = |permits| json!({"key": POOL, "permits": permits, "limit": 3});
+    let mut parties = JoinSet::new();
+    for (number, claims) in [
+        vec![permits(2)],
+        vec![permits(1), lock.clone()],
+        vec![lock, permits(1)],
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let caller = caller.clone();
+        parties.spawn(async move {
+            let owner = format!("party-{round}-{number}");
+            let (_, opened) = caller
+                .post("/v1/sessions", json!({"ttl": 1_500, "owner": owner}))
+                .await;
+            let Some(id) = opened.get("id") else { return };
+            for (step, mut body) in claims.into_iter().enumerate() {
+                body["session"] = id.clone();
+                body["uuid"] = json!(format!("{owner}-{step}"));
+                body["retryAttempts"] = json!(1);
+                body["retryDelay"] = json!(1_300);
+                caller.post("/lock/acquire", body).await;
+                sleep_ms(100).await;
+            }
+        });
+    }
+    parties.join_all().await;
 }
 
 /// Takes one lock, and waits for another.
