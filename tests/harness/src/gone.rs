@@ -1,5 +1,6 @@
 //! The ways in which a client can disconnect.
 
+use std::io;
 use std::time::Duration;
 
 use socket2::{SockFilter, SockRef};
@@ -15,8 +16,10 @@ pub struct Vanished(Connection);
 
 impl Connection {
     /// Closes the connection with a FIN, after all sent data.
-    pub fn close(self) {
-        drop(self);
+    pub fn close(mut self) {
+        // Unread data, such as a TLS session ticket, would turn the FIN into an RST.
+        self.stream.set_nonblocking(true).expect("a socket");
+        let _ = io::copy(&mut self.stream, &mut io::sink());
     }
 
     /// Closes the connection with a TCP RST.

@@ -5,7 +5,10 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rustls::{ClientConnection, Stream};
 use serde_json::Value;
+
+use crate::tls;
 
 /// An HTTP response, with its timing.
 #[derive(Debug, Clone)]
@@ -151,10 +154,11 @@ impl Request {
     }
 }
 
-/// One TCP connection to a server.
+/// One TCP connection to a server. It uses TLS if the address was passed to [`tls::trust`].
 #[derive(Debug)]
 pub struct Connection {
     pub(crate) stream: TcpStream,
+    tls: Option<Box<ClientConnection>>,
     /// Bytes that were read from the socket, but are not part of a response yet.
     unread: Vec<u8>,
     invoked: Instant,
@@ -167,10 +171,11 @@ const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 impl Connection {
     pub fn open(address: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN)?;
+        let mut stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN)?;
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(WRITE_WITHIN))?;
         Ok(Self {
+            tls: tls::handshake(address, &mut stream)?,
             stream,
             unread: Vec::new(),
             invoked: Instant::now(),
@@ -180,7 +185,12 @@ impl Connection {
     /// Sends raw bytes.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.invoked = Instant::now();
-        self.stream.write_all(bytes)
+        let Some(tls) = self.tls.as_deref_mut() else {
+            return self.stream.write_all(bytes);
+        };
+        let mut stream = Stream::new(tls, &mut self.stream);
+        stream.write_all(bytes)?;
+        stream.flush()
     }
 
     /// Receives the next final response. Interim ones, such as 100 Continue, are skipped.
@@ -317,7 +327,13 @@ impl Connection {
         }
         self.stream.set_read_timeout(Some(left))?;
         let mut chunk = [0; 8192];
-        let length = match self.stream.read(&mut chunk) {
+        let read = match self.tls.as_deref_mut() {
+            Some(tls) => Stream::new(tls, &mut self.stream).read(&mut chunk),
+            None => self.stream.read(&mut chunk),
+        };
+        let length = match read {
+            // A killed server sends no TLS `close_notify`.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
             // A read with a timeout fails when its process is stopped and continued: see signal(7).
             Err(error) if error.kind() == ErrorKind::Interrupted => return self.fill(deadline),
             length => length?,

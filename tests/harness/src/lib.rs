@@ -23,6 +23,7 @@ pub mod relay;
 #[cfg(target_os = "linux")]
 pub mod screen;
 pub mod terminal;
+pub mod tls;
 pub mod until;
 pub mod waiter;
 
