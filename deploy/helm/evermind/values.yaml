@@ -74,8 +74,24 @@ podAntiAffinity: required
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# For every pod.
 podAnnotations: {}
 podLabels: {}
+
+# The pods of the bootstrap Job, the hooks and `helm test`.
+jobs:
+  # The limits default to the limits of the nodes.
+  resources:
+    requests: { cpu: 10m, memory: 64Mi }
+  # These override the values above, for example to turn off a sidecar that would never exit.
+  podAnnotations: {}
+  podLabels: {}
+
+serviceAccount:
+  # The name of your own service account, for every pod. By default the chart creates one.
+  existing: ""
+  # For the account that the chart creates, such as the cloud role for backups.
+  annotations: {}
 
 # On OpenShift, set the three ids to null.
 podSecurityContext:

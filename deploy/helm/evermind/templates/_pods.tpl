@@ -20,20 +20,36 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end -}}
 
+{{/* The service account of every pod, except for the hooks that run before Helm creates it. */}}
+{{- define "evermind.serviceAccount" -}}
+{{ (.Values.serviceAccount).existing | default (include "evermind.name" .) }}
+{{- end -}}
+
+{{/*
+The labels and annotations of a pod that runs commands.
+Takes a dict: root (the chart's context), component, and optionally annotations.
+*/}}
+{{- define "evermind.commandMetadata" -}}
+{{- $values := .root.Values -}}
+{{- $own := set (include "evermind.labels" .root | fromYaml) "app.kubernetes.io/component" .component -}}
+labels: {{- merge $own (($values.jobs).podLabels | default dict) ($values.podLabels | default dict) | toYaml | nindent 2 }}
+{{- with merge (.annotations | default dict) (($values.jobs).podAnnotations | default dict) ($values.podAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
 {{/*
 A pod that runs commands against the cluster, one after another.
-Takes a dict: root (the chart's context), url, and commands (a list of argument lists).
-With bootstrap: true, the pod gets a service account and the user's variables and volumes.
+Takes a dict: root (the chart's context), url, commands (a list of argument lists), and optionally
+serviceAccount. With bootstrap: true, the pod gets an API token and the user's variables and volumes.
 */}}
 {{- define "evermind.commandPod" -}}
 {{- $extra := ternary .root.Values dict (hasKey . "bootstrap") -}}
 {{ include "evermind.pod" .root }}
 restartPolicy: Never
-{{- if .bootstrap }}
-serviceAccountName: {{ include "evermind.name" .root }}-bootstrap
-{{- else }}
-automountServiceAccountToken: false
-{{- end }}
+serviceAccountName: {{ .serviceAccount | default (include "evermind.serviceAccount" .root) | quote }}
+automountServiceAccountToken: {{ hasKey . "bootstrap" }}
+{{- $resources := merge ((.root.Values.jobs).resources | default dict | deepCopy) (pick (.root.Values.resources | default dict) "limits") }}
 {{- range $field, $commands := dict "initContainers" (initial .commands) "containers" (list (last .commands)) }}
 {{- if $commands }}
 {{ $field }}:
@@ -41,7 +57,7 @@ automountServiceAccountToken: false
   - name: {{ slice . 0 2 | join "-" }}
     args: {{ toJson . }}
     {{- include "evermind.container" $.root | nindent 4 }}
-    resources: { requests: { cpu: 10m, memory: 64Mi } }
+    resources: {{ toJson $resources }}
     env:
       - { name: EVERMIND_BASE_URL, value: {{ quote $.url }} }
       - { name: EVERMIND_CA_FILE, value: /etc/evermind/ca.crt }
@@ -75,4 +91,25 @@ volumes:
   {{- range $extra.extraVolumes }}
   - {{ toJson . }}
   {{- end }}
+{{- end -}}
+
+{{/* A Job that Helm runs as a hook. Takes a dict: root (the chart's context), event, and commands. */}}
+{{- define "evermind.hook" -}}
+{{- $name := include "evermind.name" .root -}}
+{{- $account := (.root.Values.serviceAccount).existing | default (printf "%s-hook" $name) -}}
+{{- $url := printf "https://%s:7600" (include "evermind.host" .root) -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ .event }}
+  namespace: {{ .root.Release.Namespace }}
+  labels: {{- include "evermind.labels" .root | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ .event }}{{ if eq .event "pre-upgrade" }},pre-rollback{{ end }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata: {{- include "evermind.commandMetadata" (dict "root" .root "component" .event) | nindent 6 }}
+    spec: {{- include "evermind.commandPod" (dict "root" .root "url" $url "commands" .commands "serviceAccount" $account) | nindent 6 }}
 {{- end -}}

@@ -9,11 +9,12 @@
 {{- end }}
 {{- $command = concat $command (include "evermind.nodes" . | fromJsonArray) }}
 {{- $pod := include "evermind.commandPod" (dict "root" . "bootstrap" true "url" (include "evermind.urls" .) "commands" (list $command)) }}
+{{- $metadata := include "evermind.commandMetadata" (dict "root" . "component" "bootstrap") }}
 apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable and runs once, so another pod or another attempt needs another name.
-  name: {{ $name }}-{{ print $pod .Release.Revision | sha256sum | trunc 6 }}
+  name: {{ $name }}-{{ print $metadata $pod .Release.Revision | sha256sum | trunc 6 }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "evermind.labels" . | nindent 4 }}
@@ -24,18 +25,8 @@ spec:
     rules:
       - { action: FailJob, onExitCodes: { operator: In, values: [2] } }
   template:
-    metadata:
-      labels:
-        {{- include "evermind.labels" . | nindent 8 }}
-        app.kubernetes.io/component: bootstrap
+    metadata: {{- $metadata | nindent 6 }}
     spec: {{- $pod | nindent 6 }}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "evermind.labels" . | nindent 4 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -57,5 +48,5 @@ metadata:
   labels: {{- include "evermind.labels" . | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: {{ include "evermind.serviceAccount" . | quote }}, namespace: {{ .Release.Namespace }} }
 {{- end }}

@@ -21,6 +21,7 @@ spec:
       {{- end }}
     spec:
       {{- include "evermind.pod" . | nindent 6 }}
+      serviceAccountName: {{ include "evermind.serviceAccount" . | quote }}
       automountServiceAccountToken: false
       {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "evermind.selector" . | fromYaml)) }}
       affinity:

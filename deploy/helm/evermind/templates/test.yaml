@@ -4,8 +4,6 @@ kind: Pod
 metadata:
   name: {{ include "evermind.name" . }}-test
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "evermind.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  {{- include "evermind.commandMetadata" (dict "root" . "component" "test" "annotations" $hook) | nindent 2 }}
 spec: {{- include "evermind.commandPod" (dict "root" . "url" (printf "https://%s:7600" (include "evermind.host" .)) "commands" $commands) | nindent 2 }}

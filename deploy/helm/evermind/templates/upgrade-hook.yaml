@@ -10,21 +10,5 @@
 {{- if and .Values.upgradeHook.requireFailureTolerance (gt $current 1) }}
 {{- $commands = prepend $commands (list "cluster" "ok-to-stop" "--wait=30s") }}
 {{- end }}
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ include "evermind.name" . }}-pre-upgrade
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "evermind.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: 0
-  template:
-    metadata:
-      labels:
-        {{- include "evermind.labels" . | nindent 8 }}
-        app.kubernetes.io/component: pre-upgrade
-    spec: {{- include "evermind.commandPod" (dict "root" . "url" (printf "https://%s:7600" (include "evermind.host" .)) "commands" $commands) | nindent 6 }}
+{{ include "evermind.hook" (dict "root" . "event" "pre-upgrade" "commands" $commands) }}
 {{- end }}
