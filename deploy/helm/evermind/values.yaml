@@ -55,7 +55,7 @@ upgradeHook:
   # Before an upgrade or a rollback, a Job adds and removes members to match `replicas`.
   # Disable it to repair a cluster that has no majority, and for the first sync of Argo CD.
   enabled: true
-  # The Job refuses the upgrade while the cluster tolerates no failure.
+  # The Job refuses an upgrade, but not a rollback, while the cluster tolerates no failure.
   requireFailureTolerance: true
 
 metrics:

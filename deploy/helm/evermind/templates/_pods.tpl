@@ -105,7 +105,7 @@ metadata:
   namespace: {{ .root.Release.Namespace }}
   labels: {{- include "evermind.labels" .root | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ .event }}{{ if eq .event "pre-upgrade" }},pre-rollback{{ end }}
+    helm.sh/hook: {{ .event }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0

@@ -1,5 +1,5 @@
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) | dig "spec" "replicas" .Values.replicas | int }}
-{{- /* An install renders the hook too: a rollback runs the hooks of the revision that it returns to. */}}
+{{- /* An install renders the hook too: for Argo CD, every sync is an install. */}}
 {{- if not (and .Values.upgradeHook.enabled (or .Release.IsInstall (not (include "evermind.needsBootstrap" .)))) }}
 {{- if lt (int .Values.replicas) $current }}
 {{- fail "replicas cannot be lowered while the upgrade hook is disabled or no running cluster is recorded: the deleted pods would stay voters" }}
