@@ -1,7 +1,7 @@
 # README.md explains how to install, scale, upgrade and repair a cluster.
 
 # The number of voting nodes: 3 tolerate one failure, 5 tolerate two.
-# Change it with `helm upgrade`, never with `kubectl scale`.
+# Change it in a `helm upgrade` of its own, never with `kubectl scale`.
 replicas: 3
 
 image:
@@ -38,6 +38,7 @@ service:
   type: ClusterIP
   annotations: {}
 
+# Cannot change after the install. README.md explains how to enlarge the volumes.
 persistence:
   size: 8Gi
   # Default: the default storage class. Each grant waits for fdatasync, so choose an SSD.

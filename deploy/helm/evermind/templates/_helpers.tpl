@@ -85,3 +85,8 @@ that no upgrade, rollback or uninstall can make Kubernetes forget that a cluster
 {{- $id := lookup "v1" "ConfigMap" .Release.Namespace (include "evermind.record" .) | dig "data" "cluster-id" "" -}}
 {{- if or (not $id) (eq (trunc 8 $id) (trunc 8 .Values.bootstrap.lostCluster)) }}true{{ end -}}
 {{- end -}}
+
+{{/* A digest of the chart's version and of the values that must not change together with `replicas`. */}}
+{{- define "evermind.settingsDigest" -}}
+{{ omit .Values "replicas" "upgradeHook" "bootstrap" "global" | toJson | print .Chart.Version | sha256sum }}
+{{- end -}}

@@ -109,6 +109,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
+  # Below Helm's default timeout of 5 min: a pod that starts after Helm gave up must change nothing.
+  activeDeadlineSeconds: 280
   template:
     metadata: {{- include "evermind.commandMetadata" (dict "root" .root "component" .event) | nindent 6 }}
     spec: {{- include "evermind.commandPod" (dict "root" .root "url" $url "commands" .commands "serviceAccount" $account) | nindent 6 }}

@@ -1,10 +1,20 @@
 {{- $tlsSecret := include "evermind.tlsSecret" . }}
+{{- /* Kubernetes would refuse this too, but only after Helm has changed other objects. */}}
+{{- $persistence := toJson .Values.persistence }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "evermind.name" .) | dig "metadata" "annotations" "evermind.sh/persistence" $persistence }}
+{{- if ne $persistence $installed }}
+{{- fail (printf "persistence cannot change from %s: resize the PersistentVolumeClaims instead (see the chart's README)" $installed) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "evermind.name" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
+  # The next upgrade compares its values with these.
+  annotations:
+    evermind.sh/persistence: {{ quote $persistence }}
+    evermind.sh/settings-digest: {{ include "evermind.settingsDigest" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "evermind.name" . }}-nodes
