@@ -38,6 +38,16 @@ service:
   type: ClusterIP
   annotations: {}
 
+# The DNS domain of the Kubernetes cluster, for the Service's full name in the certificates.
+clusterDomain: cluster.local
+
+networkPolicy:
+  # Admits only the pods of this release to the peer port. Egress is not affected.
+  enabled: false
+  # The sources that may reach the HTTPS port, including Prometheus. Default: all.
+  # Example: [{namespaceSelector: {matchLabels: {team: a}}}]
+  clients: []
+
 # Cannot change after the install. README.md explains how to enlarge the volumes.
 persistence:
   size: 8Gi

@@ -48,7 +48,7 @@ https://{{ include "evermind.nodes" . | fromJsonArray | join ":7600,https://" }}
 {{- define "evermind.tlsNames" -}}
 {{- $name := include "evermind.name" . -}}
 {{- $host := include "evermind.host" . -}}
-{{- $own := list $name (printf "%s.%s" $name .Release.Namespace) $host (printf "%s.cluster.local" $host) (include "evermind.domain" .) -}}
+{{- $own := list $name (printf "%s.%s" $name .Release.Namespace) $host (printf "%s.%s" $host (.Values.clusterDomain | default "cluster.local")) (include "evermind.domain" .) -}}
 {{- concat $own .Values.tls.extraNames | toJson -}}
 {{- end -}}
 
