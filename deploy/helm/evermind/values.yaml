@@ -61,6 +61,9 @@ bootstrap:
   from: ""
   # How long the new cluster grants no lock. Default: 24h, or what the backup suggests.
   holdOff: ""
+  # With lostCluster or from, if a node does not respond: the ids of the clusters to replace.
+  # Their nodes stop when they meet the new cluster, even if they have a leader.
+  supersede: []
 
 upgradeHook:
   # Before an upgrade or a rollback, a Job adds and removes members to match `replicas`.

@@ -2,7 +2,7 @@
 {{- if or .Release.IsInstall (include "evermind.needsBootstrap" .) }}
 {{- $name := printf "%s-bootstrap" (include "evermind.name" .) }}
 {{- $command := list "cluster" "bootstrap" "--timeout=10m" (printf "--configmap=%s" (include "evermind.record" .)) }}
-{{- range $flag, $value := dict "new-cluster" .Values.bootstrap.lostCluster "from" .Values.bootstrap.from "hold-off" .Values.bootstrap.holdOff }}
+{{- range $flag, $value := dict "new-cluster" .Values.bootstrap.lostCluster "from" .Values.bootstrap.from "hold-off" .Values.bootstrap.holdOff "supersede" (join "," .Values.bootstrap.supersede) }}
 {{- if $value }}
 {{- $command = append $command (printf "--%s=%s" $flag $value) }}
 {{- end }}
