@@ -9,14 +9,14 @@
 
 {{- define "evermind.labels" -}}
 app.kubernetes.io/name: evermind
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
 {{/* Selects the nodes, but not the pods of Jobs. */}}
 {{- define "evermind.selector" -}}
 app.kubernetes.io/name: evermind
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/component: node
 {{- end -}}
 

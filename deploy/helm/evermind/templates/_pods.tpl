@@ -83,10 +83,10 @@ volumes:
       defaultMode: 288 # 0440
       sources:
         - secret:
-            name: {{ include "evermind.secret" .root }}
+            name: {{ include "evermind.secret" .root | quote }}
             items: [{ key: admin-token, path: admin-token }, { key: api-key, path: api-key }]
         - secret:
-            name: {{ include "evermind.caSecret" .root }}
+            name: {{ include "evermind.caSecret" .root | quote }}
             items: [{ key: ca.crt, path: ca.crt }]
   {{- range $extra.extraVolumes }}
   - {{ toJson . }}
@@ -102,7 +102,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-{{ .event }}
-  namespace: {{ .root.Release.Namespace }}
+  namespace: {{ quote .root.Release.Namespace }}
   labels: {{- include "evermind.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: {{ .event }}

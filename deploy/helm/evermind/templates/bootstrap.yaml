@@ -15,7 +15,7 @@ kind: Job
 metadata:
   # A Job is immutable and runs once, so another pod or another attempt needs another name.
   name: {{ $name }}-{{ print $metadata $pod .Release.Revision | sha256sum | trunc 6 }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "evermind.labels" . | nindent 4 }}
     app.kubernetes.io/component: bootstrap
@@ -32,7 +32,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
 rules:
   - apiGroups: [""]
@@ -44,9 +44,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ include "evermind.serviceAccount" . | quote }}, namespace: {{ .Release.Namespace }} }
+  - { kind: ServiceAccount, name: {{ include "evermind.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }} }
 {{- end }}

@@ -3,7 +3,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "evermind.name" $ }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{- include "evermind.labels" $ | nindent 4 }}
 spec:
   secretName: {{ include "evermind.tlsSecret" $ }}

@@ -5,7 +5,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "evermind.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   # The headless Service, which also lists the nodes that are not ready.
@@ -16,10 +16,10 @@ spec:
       scheme: https
       interval: 15s
       authorization:
-        credentials: { name: {{ include "evermind.secret" . }}, key: metrics-token }
+        credentials: { name: {{ include "evermind.secret" . | quote }}, key: metrics-token }
       tlsConfig:
         serverName: {{ include "evermind.host" . }}
-        ca: { secret: { name: {{ include "evermind.caSecret" . }}, key: ca.crt } }
+        ca: { secret: { name: {{ include "evermind.caSecret" . | quote }}, key: ca.crt } }
       relabelings:
         # The alerts expect one job for each cluster, whose name begins with `evermind`.
         - { action: replace, targetLabel: job, replacement: evermind/{{ .Release.Namespace }}/{{ .Release.Name }} }
@@ -31,7 +31,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "evermind.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
 {{- end }}

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "evermind.serviceAccount" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
   {{- with (.Values.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -14,7 +14,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "evermind.name" . }}-hook
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: post-install,pre-upgrade,pre-rollback

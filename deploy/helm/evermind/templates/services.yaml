@@ -2,7 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "evermind.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -17,7 +17,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "evermind.name" . }}-nodes
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "evermind.labels" . | nindent 4 }}
     app.kubernetes.io/component: node

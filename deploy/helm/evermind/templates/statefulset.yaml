@@ -9,7 +9,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "evermind.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
   # The next upgrade compares its values with these.
   annotations:
@@ -111,14 +111,14 @@ spec:
             defaultMode: 288 # 0440
             sources:
               - secret:
-                  name: {{ include "evermind.secret" . }}
+                  name: {{ include "evermind.secret" . | quote }}
                   items:
                     - { key: node.toml, path: node.toml }
                     {{- if .Values.metrics.serviceMonitor }}
                     - { key: metrics-token, path: metrics-token }
                     {{- end }}
               {{- if $tlsSecret }}
-              - secret: { name: {{ $tlsSecret }} }
+              - secret: { name: {{ $tlsSecret | quote }} }
               {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
@@ -140,7 +140,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "evermind.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
