@@ -6,12 +6,18 @@ on:
   pull_request:
   schedule:
     - cron: "17 3 * * *"
+  workflow_call:
+    inputs:
+      release:
+        description: Also run the nightly parts, except for `packages`, which the release runs itself.
+        type: boolean
+        default: false
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -25,10 +31,10 @@ jobs:
         # The parts of .ci/run.
         part: [lint, test, clients, upgrade, faults, counts, sim, nightly, sdks, packages, kubernetes]
         exclude:
-          - part: ${{ github.event_name == 'schedule' && 'none' || 'nightly' }}
-          - part: ${{ github.event_name == 'schedule' && 'none' || 'sdks' }}
+          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
+          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}
-          - part: ${{ github.event_name == 'schedule' && 'none' || 'kubernetes' }}
+          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'kubernetes' }}
     container:
       image: rust:1.95-bookworm
       # Faults need network namespaces, TUN and loop devices.

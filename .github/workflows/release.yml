@@ -1,4 +1,5 @@
 # A tag vVERSION builds the packages, installs and tests each one, and publishes those same files.
+# Nothing is published unless every part of CI passes on the tagged commit.
 # A manual run stops before publishing.
 #
 # Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` on
@@ -14,6 +15,11 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+    with:
+      release: true
+
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 180
@@ -45,7 +51,7 @@ jobs:
   publish:
     name: publish (${{ matrix.to }})
     if: github.event_name == 'push'
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: release
