@@ -71,7 +71,7 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     }
     if reply.status == 421 {
         let problem = Problem::parse(reply.status, None, &reply.body);
-        // The client has just moved on to this node's cluster, or has to find a node of its own.
+        // Another endpoint may lead to the client's cluster.
         if problem.code == Code::WrongCluster {
             return Attempt::Failed(FailedAttempt::refused(problem));
         }

@@ -184,8 +184,8 @@ impl Client {
     }
 
     /// Makes this client and its clones belong to `cluster` from the first request on, instead of
-    /// the first cluster that responds. The client still moves on to a cluster with a higher first
-    /// token; with a first token of `u64::MAX` it never does. If only nodes of other clusters
+    /// the first cluster that responds. The client still moves on to a cluster that names
+    /// `cluster` as an ancestor, as a restored cluster does. If only nodes of other clusters
     /// respond, a call fails with [`Code::WrongCluster`](crate::Code::WrongCluster).
     #[must_use]
     pub fn with_cluster(self, cluster: ClusterIdentity) -> Self {
@@ -193,8 +193,8 @@ impl Client {
         self
     }
 
-    /// Returns the cluster that the client's requests name: the one with the highest first fencing
-    /// token so far. `None` until a cluster that has recorded its first token has responded.
+    /// Returns the cluster that the client's requests name: the first cluster that did not reject
+    /// the credentials, or its latest successor. `None` until such a cluster has responded.
     pub fn cluster_identity(&self) -> Option<ClusterIdentity> {
         self.nodes.transport.cluster.identity()
     }

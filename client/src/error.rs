@@ -310,6 +310,11 @@ pub struct Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
+        if self.code == Code::WrongCluster {
+            f.write_str(
+                "; hint: check the endpoints, or restart the client if its cluster was replaced",
+            )?;
+        }
         if let Some(holder) = &self.holder {
             let who = match self.delay_ms {
                 Some(_) => "the lock delay of an expired lease",

@@ -349,6 +349,8 @@ impl Transport {
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, TransportError> {
+        // Any cluster answers a health check, even one that would reject the credentials.
+        let is_health_check = matches!(request.uri().path(), "/livez" | "/readyz");
         let response = self.http.request(request).await.map_err(|error| {
             let why = root_cause(&error);
             // Nothing was sent, so even a call that creates something can be repeated.
@@ -358,7 +360,9 @@ impl Transport {
                 TransportError::Broken(why)
             }
         })?;
-        self.cluster.observe(response.headers());
+        if !is_health_check && response.status() != StatusCode::UNAUTHORIZED {
+            self.cluster.observe(response.headers());
+        }
         Ok(response)
     }
 
@@ -375,11 +379,11 @@ impl Transport {
         let body = body.to_bytes();
         reserved_names::check(&body).map_err(TransportError::Broken)?;
         // The request was sent before the client moved on. A grant would have a lower token.
-        if self.cluster.has_left(cluster_of(&head.headers))
+        if self.cluster.is_foreign(&head.headers)
             && head.status != StatusCode::MISDIRECTED_REQUEST
             && !call.is_for_any_cluster
         {
-            let why = "the response is from an older cluster";
+            let why = "the response is from another cluster";
             return Err(TransportError::Broken(why.to_owned()));
         }
         Ok(Reply {

@@ -11,6 +11,10 @@ use crate::string_enum::string_enum;
 /// the cluster that it is meant for.
 pub const CLUSTER_HEADER: &str = "evermind-cluster";
 
+/// The name of the response header that lists the ids of the clusters that the responding cluster
+/// has succeeded, separated by commas. It has at most 16 ids, and is absent if there are none.
+pub const ANCESTORS_HEADER: &str = "evermind-ancestors";
+
 /// The id and the first fencing token of a cluster. As text it is `ID/FIRST`, for example
 /// `3fa1b2c4/1886000000000000`. `ID` alone is parsed with a first token of 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -83,6 +83,8 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             "the lock was lost before the command started: {}",
             loss.reason
         ),
+        // The hint of the command replaces the hint of the library.
+        Error::Refused(problem) if problem.code == Code::WrongCluster => problem.message.clone(),
         error => error.to_string(),
     };
     if let Error::Refused(problem) = &error
@@ -194,7 +196,7 @@ fn of_code(code: Code) -> (u8, &'static str) {
         Code::ClusterConflict => (OTHER, "`evermind cluster` shows the state of the nodes"),
         Code::WrongCluster => (
             UNAVAILABLE,
-            "these nodes belong to an older cluster: correct the addresses, and stop the old nodes if the cluster was restored; `evermind context set --forget-cluster` makes a context accept the older cluster",
+            "these nodes belong to another cluster: correct the addresses, and stop the old nodes if the cluster was restored; if their cluster is the right one, run `evermind context set --forget-cluster` (with a context) and restart the command",
         ),
         Code::CursorGone => (NO_SUCH, "`evermind lock list` shows the current locks"),
         Code::AuditDropped => (

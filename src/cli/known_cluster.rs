@@ -45,23 +45,18 @@ pub(super) fn expect(client: Client, name: &str, context: &Context) -> Result<Cl
 /// to the earlier cluster. Call this when the command has finished.
 pub(crate) fn save() {
     let in_use = std::mem::take(&mut *IN_USE.lock());
-    let reached = in_use
-        .iter()
-        .filter_map(|used| Some((used, used.client.cluster_identity()?)));
-    let Some((InUse { name, context, .. }, new)) = reached.max_by_key(|(_, new)| new.first_token)
-    else {
+    // Each client began at the recorded cluster, so it can only have moved to a successor.
+    let moved = in_use.iter().rev().find_map(|used| {
+        let reached = used.client.cluster_identity()?;
+        (recorded(&used.context).ok()? != Some(reached)).then_some((used, reached))
+    });
+    let Some((InUse { name, context, .. }, new)) = moved else {
         return;
     };
-    let is_newer_than = |context: &Context| {
-        recorded(context).is_ok_and(|old| old.is_none_or(|old| old.first_token < new.first_token))
-    };
-    if !is_newer_than(context) {
-        return;
-    }
     let saved = Contexts::update(|contexts| {
         let latest = contexts.get_mut(name)?;
         // Another command may have changed the context meanwhile.
-        if latest.urls == context.urls && is_newer_than(latest) {
+        if latest.urls == context.urls && latest.cluster == context.cluster {
             latest.cluster = Some(new.to_string());
         }
         Ok(())
@@ -70,8 +65,9 @@ pub(crate) fn save() {
     if let Ok(Some(old)) = recorded(context)
         && old.id != new.id
     {
-        let (old, new) = (old.id, new.id);
-        say!("warning: the newer cluster {new:08x} has replaced {old:08x} in the context `{name}`");
+        let old = old.id;
+        let new = new.id;
+        say!("warning: the cluster {new:08x} has replaced {old:08x} in the context `{name}`");
         if let Err(failure) = saved {
             say!("warning: {}", failure.message);
         }

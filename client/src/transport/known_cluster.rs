@@ -1,11 +1,10 @@
 //! Remembers which cluster the client belongs to. See "Cluster identity" in `docs/reference/clients.md`.
 
-use evermind_protocol::{CLUSTER_HEADER, ClusterIdentity};
+use evermind_protocol::{ANCESTORS_HEADER, CLUSTER_HEADER, ClusterIdentity};
 use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 
-/// The cluster with the highest first fencing token that has responded so far, and its id as the
-/// value of a request header.
+/// The cluster that the client belongs to, and its id as the value of a request header.
 #[derive(Default)]
 pub(crate) struct KnownCluster(Mutex<Option<(ClusterIdentity, HeaderValue)>>);
 
@@ -22,22 +21,31 @@ impl KnownCluster {
         self.0.lock().as_ref().map(|(_, header)| header.clone())
     }
 
-    /// Moves on to the cluster of a response if that cluster is newer.
-    ///
-    /// A cluster without a first token is never remembered: its successor may have none either, and
-    /// the client would then stay with a cluster that no longer exists.
+    /// Adopts the cluster of a response if it is the first cluster, or succeeds the known cluster.
     pub(super) fn observe(&self, response: &HeaderMap) {
         let Some(seen) = cluster_of(response) else {
             return;
         };
         let mut known = self.0.lock();
-        let first_token = known.as_ref().map_or(0, |(known, _)| known.first_token);
-        if seen.first_token > first_token {
+        let adopts = match &*known {
+            // Version 0.1.0 records no first token, and its successors name no ancestors.
+            None => seen.first_token > 0,
+            Some((known, _)) if known.id == seen.id => seen.first_token > known.first_token,
+            Some((known, _)) => has_ancestor(response, known.id),
+        };
+        if adopts {
             *known = Some(with_header(seen));
         }
     }
 
-    /// Returns `true` if a response from the cluster `from` must be discarded, because the client
+    /// Returns `true` if a response is from neither the known cluster nor one of its successors.
+    pub(super) fn is_foreign(&self, response: &HeaderMap) -> bool {
+        cluster_of(response)
+            .zip(self.identity())
+            .is_some_and(|(from, known)| from.id != known.id && !has_ancestor(response, known.id))
+    }
+
+    /// Returns `true` if a stream from the cluster `from` must be discarded, because the client
     /// belongs to another cluster by now.
     pub(crate) fn has_left(&self, from: Option<ClusterIdentity>) -> bool {
         (from.zip(self.identity())).is_some_and(|(from, known)| from.id != known.id)
@@ -47,6 +55,13 @@ impl KnownCluster {
 /// Returns the cluster that sent a response. Proxies and earlier releases name none.
 pub(super) fn cluster_of(response: &HeaderMap) -> Option<ClusterIdentity> {
     response.get(CLUSTER_HEADER)?.to_str().ok()?.parse().ok()
+}
+
+fn has_ancestor(response: &HeaderMap, id: u32) -> bool {
+    let list = response.get(ANCESTORS_HEADER);
+    let list = list.and_then(|list| list.to_str().ok()).unwrap_or_default();
+    list.split(',')
+        .any(|ancestor| u32::from_str_radix(ancestor.trim(), 16) == Ok(id))
 }
 
 fn with_header(identity: ClusterIdentity) -> (ClusterIdentity, HeaderValue) {

@@ -35,7 +35,7 @@ pub(super) struct Add {
 pub(super) struct Change {
     #[command(flatten)]
     fields: Fields,
-    /// Accept the next cluster that responds, even if it is older than the recorded one
+    /// Accept the next cluster that responds, even if it is no successor of the recorded one
     #[arg(long)]
     forget_cluster: bool,
 }

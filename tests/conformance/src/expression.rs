@@ -9,7 +9,7 @@ pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Result<Value>;
 /// The operators, from the lowest precedence to the highest.
 const OPERATORS: [&[&str]; 4] = [
     &["or"],
-    &["==", "!=", "<", "<=", ">", ">=", "starts"],
+    &["==", "!=", "<", "<=", ">", ">=", "starts", "contains"],
     &["+", "-"],
     &["*"],
 ];
@@ -35,6 +35,7 @@ fn of_words(words: &[&str], lookup: Lookup<'_>) -> Result<Value> {
         ("==", _) => json!(is_equal),
         ("!=", _) => json!(!is_equal),
         ("starts", _) => json!(plain(&left).starts_with(&plain(&right))),
+        ("contains", _) => json!(plain(&left).contains(&plain(&right))),
         ("<", Some((a, b))) => json!(a < b),
         ("<=", Some((a, b))) => json!(a <= b),
         (">", Some((a, b))) => json!(a > b),

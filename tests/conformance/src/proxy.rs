@@ -239,6 +239,7 @@ impl Shared {
     ) -> Result<()> {
         if let Some(cluster) = &rule.cluster {
             response.set_cluster(cluster);
+            response.add_ancestors(&rule.ancestors);
         }
         self.hang_if_frozen(operations).await;
         for (index, mut result) in operations.client_results(&response) {

@@ -47,6 +47,13 @@ impl<'a> User<'a> {
         serde_json::from_str(&self.ok(line)).unwrap()
     }
 
+    /// Adds the context `prod` from an export.
+    fn import(&self, url: &str, key: &str) {
+        let export = format!("urls = [{url:?}]\napi-key = {key:?}\n");
+        fs::write(self.dir.join("export"), export).unwrap();
+        self.ok("context add prod --from export");
+    }
+
     /// Makes the only context record `cluster`, in place of the cluster that it has recorded.
     fn record(&self, cluster: &str) {
         let file = self.config.join("evermind/contexts.toml");
@@ -133,7 +140,22 @@ fn credentials_go_only_to_the_urls_of_their_context() {
 }
 
 #[test]
-fn a_context_moves_on_to_a_newer_cluster_and_never_back() {
+fn a_context_moves_on_to_a_successor() {
+    let dir = tempfile::tempdir().unwrap();
+    let headers = "evermind-cluster: 0000000a/1\r\nevermind-ancestors: 0000000c,0000000b\r\n";
+    let node = Node::with_headers(headers, obliging);
+    let ann = User::new("ann", dir.path());
+    ann.import(&node.url, "0123456789abcdef");
+    ann.ok("lock acquire k");
+    ann.record("0000000b/900");
+    let moved = ann.run("lock acquire k");
+    assert!(moved.status.success(), "{moved:?}");
+    assert!(moved.stderr.contains("has replaced 0000000b"), "{moved:?}");
+    assert_eq!(ann.json("context show --json")["clusterId"], "0000000a");
+}
+
+#[test]
+fn a_context_refuses_an_unrelated_cluster_of_any_age() {
     let cluster = TestCluster::start();
     fs::write(cluster.dir().join("key"), &cluster.api_key).unwrap();
     let ann = User::new("ann", cluster.dir());
@@ -141,17 +163,20 @@ fn a_context_moves_on_to_a_newer_cluster_and_never_back() {
     ann.ok(&format!("context add prod --url {urls} --api-key-file key"));
     let id = cluster.status(1).expect("a status")["clusterId"].clone();
     let recorded = || ann.json("context show --json")["clusterId"].clone();
+    let rejected = ann.run_with(
+        "lock list",
+        &[("EVERMIND_API_KEY", "not-a-key-of-this-one")],
+    );
+    assert!(!rejected.status.success(), "{rejected:?}");
+    assert_eq!(recorded(), Value::Null);
     ann.ok("lock list");
     assert_eq!(recorded(), id);
 
-    ann.record("00000001/1");
-    let moved = ann.run("lock list");
-    assert!(moved.status.success(), "{moved:?}");
-    assert!(moved.stderr.contains("has replaced 00000001"), "{moved:?}");
-    assert_eq!(recorded(), id);
-
-    ann.record(&format!("00000002/{}", i64::MAX));
-    ann.run("lock acquire k").failed(69, "--forget-cluster");
+    for first_token in [1, i64::MAX] {
+        ann.record(&format!("00000002/{first_token}"));
+        ann.run("lock acquire k").failed(69, "--forget-cluster");
+        assert_eq!(recorded(), "00000002");
+    }
     let doctor = ann.run("doctor");
     assert_eq!(doctor.status.code(), Some(2), "{doctor:?}");
     assert!(doctor.stdout.contains("00000002"), "{doctor:?}");

@@ -22,6 +22,11 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(answers: Answers) -> Self {
+        Self::with_headers("", answers)
+    }
+
+    /// Starts a node that adds `headers`, each with its CRLF, to every response.
+    pub(crate) fn with_headers(headers: &'static str, answers: Answers) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -31,7 +36,7 @@ impl Node {
             for stream in listener.incoming() {
                 first.lock().unwrap().get_or_insert_with(now_ms);
                 let log = Arc::clone(&log);
-                std::thread::spawn(move || converse(stream.unwrap(), answers, &log));
+                std::thread::spawn(move || converse(stream.unwrap(), headers, answers, &log));
             }
         });
         Self {
@@ -54,7 +59,12 @@ fn now_ms() -> u128 {
     now.duration_since(UNIX_EPOCH).unwrap().as_millis()
 }
 
-fn converse(stream: TcpStream, answers: Answers, log: &Mutex<Vec<(String, Value)>>) -> Option<()> {
+fn converse(
+    stream: TcpStream,
+    headers: &str,
+    answers: Answers,
+    log: &Mutex<Vec<(String, Value)>>,
+) -> Option<()> {
     let mut stream = BufReader::new(stream);
     loop {
         let mut line = String::new();
@@ -89,7 +99,7 @@ fn converse(stream: TcpStream, answers: Answers, log: &Mutex<Vec<(String, Value)
         };
         let answer = answer.to_string();
         let head = format!(
-            "HTTP/1.1 {status} X\r\ndate: {DATE}\r\ncontent-length: {}\r\n\r\n",
+            "HTTP/1.1 {status} X\r\ndate: {DATE}\r\n{headers}content-length: {}\r\n\r\n",
             answer.len()
         );
         stream

@@ -6,6 +6,8 @@ use super::*;
 pub(super) enum Step {
     /// Returns this status and body.
     Answer(u16, &'static str),
+    /// Returns this status and an empty object, as a node of the cluster `ID/FIRST`.
+    InCluster(u16, &'static str),
     /// Returns an error like a proxy that cannot reach its node.
     Proxy(u16),
     /// Returns 429 with this `Retry-After` in seconds.
@@ -102,7 +104,7 @@ async fn converse(
             (
                 matches!(next, Some(Step::Frozen)),
                 matches!(next, Some(Step::Leaderless)),
-                matches!(next, Some(Step::Answer(..))),
+                matches!(next, Some(Step::Answer(..) | Step::InCluster(..))),
             )
         };
         let is_alive_check = seen.line.starts_with("GET /livez");
@@ -126,6 +128,9 @@ async fn converse(
             Some(Step::Answer(status, body)) => {
                 let headers = format!("server: evermind\r\nevermind-region: {region}\r\n");
                 (status, headers, body)
+            }
+            Some(Step::InCluster(status, cluster)) => {
+                (status, format!("evermind-cluster: {cluster}\r\n"), "{}")
             }
             Some(Step::Proxy(status)) => (status, "server: a-proxy\r\n".to_owned(), "<html>"),
             Some(Step::RetryAfter(seconds)) => (429, format!("retry-after: {seconds}\r\n"), "{}"),

@@ -167,3 +167,11 @@ async fn a_rate_limited_request_waits_as_long_as_the_server_asks() {
         (429, Some(Duration::from_hours(1)))
     );
 }
+
+#[tokio::test]
+async fn a_health_check_does_not_choose_the_cluster() {
+    let node = Node::new(vec![Step::InCluster(200, "0000000c/2000")]).await;
+    let client = client(&[&node]);
+    assert!(client.is_ready(&client.endpoints()[0]).await.unwrap());
+    assert_eq!(client.cluster_identity(), None);
+}

@@ -123,10 +123,9 @@ func (t *Transport) roundTrip(ctx context.Context, r request) (*http.Response, [
 	if body.Len() > responseMax {
 		return nil, nil, errors.New("the response is larger than 16 MiB")
 	}
-	// The request was sent before the client moved to a newer cluster. A grant has a lower token.
-	if !t.cluster.admit(response.Header.Get("Evermind-Cluster")) &&
-		response.StatusCode != http.StatusMisdirectedRequest {
-		return nil, nil, errors.New("the response is from an older cluster")
+	// The request was sent before the client moved to its cluster. A grant may have a lower token.
+	if !t.cluster.admit(response) && response.StatusCode != http.StatusMisdirectedRequest {
+		return nil, nil, errors.New("the response is from another cluster")
 	}
 	return response, body.Bytes(), nil
 }

@@ -1,17 +1,17 @@
 package transport
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 )
 
-// cluster is the cluster with the highest first fencing token that has responded. See "Cluster
-// identity" in docs/reference/clients.md.
+// cluster is the first cluster that did not reject the credentials, or its latest successor. See
+// "Cluster identity" in docs/reference/clients.md.
 type cluster struct {
-	mu    sync.Mutex
-	id    string
-	first int64
+	mu sync.Mutex
+	id string
 }
 
 // name returns the id for the header of a request, or "" if no cluster is known.
@@ -21,14 +21,22 @@ func (c *cluster) name() string {
 	return c.id
 }
 
-// admit records the header of a response, and returns false if it is from an older cluster.
-func (c *cluster) admit(header string) bool {
-	id, token, _ := strings.Cut(header, "/")
-	first, err := strconv.ParseInt(token, 10, 64)
+// admit adopts the cluster of a response if it may, and returns false if the response is from
+// neither the known cluster nor one of its successors.
+func (c *cluster) admit(response *http.Response) bool {
+	id, token, _ := strings.Cut(response.Header.Get("Evermind-Cluster"), "/")
+	first, _ := strconv.ParseInt(token, 10, 64)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil && first > c.first {
-		c.id, c.first = id, first
+	if id == "" || id == c.id {
+		return true
 	}
-	return id == "" || c.id == "" || id == c.id
+	// All ids have the same length, so only a whole id can match.
+	if c.id != "" && !strings.Contains(response.Header.Get("Evermind-Ancestors"), c.id) {
+		return false
+	}
+	if response.StatusCode != http.StatusUnauthorized && (c.id != "" || first > 0) {
+		c.id = id
+	}
+	return true
 }

@@ -72,6 +72,9 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 		r.Message = fmt.Sprintf("HTTP %d without an Evermind error", status)
 	default:
 		r.Code, r.Message, r.RequestID = problem.Code, problem.Message, problem.RequestID
+		if r.Code == "wrong_cluster" {
+			r.Message += "; hint: check the endpoints, or restart the client if its cluster was replaced"
+		}
 	}
 	return r
 }

@@ -18,6 +18,7 @@ const BATCH_OPS: [(&str, &str); 4] = [
 ];
 
 const CLUSTER: &str = "evermind-cluster";
+const ANCESTORS: &str = "evermind-ancestors";
 
 /// A request or a response.
 #[derive(Clone)]
@@ -85,6 +86,13 @@ impl Message {
         self.headers.retain(|(name, _)| name != CLUSTER);
         if value != "-" {
             self.headers.push((CLUSTER.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// Adds the `Evermind-Ancestors` header, unless `ids` is empty.
+    pub(super) fn add_ancestors(&mut self, ids: &[String]) {
+        if !ids.is_empty() {
+            self.headers.push((ANCESTORS.to_owned(), ids.join(",")));
         }
     }
 

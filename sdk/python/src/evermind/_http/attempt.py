@@ -10,6 +10,8 @@ from evermind._http.endpoint import Endpoint, NotSent
 from evermind._http.request import Request
 from evermind._time import now
 
+_CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
+
 
 def is_plaintext(failure: BaseException | None) -> bool:
     """Return `True` if the reply to a TLS handshake was not TLS."""
@@ -84,6 +86,8 @@ class Attempt:
         if isinstance(body, dict):
             if isinstance(code := body.get("code"), str):
                 message = str(body.get("message") or body.get("detail") or code)
+                if code == "wrong_cluster":
+                    message += _CLUSTER_HINT
                 self._finish(class_of(code)(message, code, status, body, retry_after))
                 return
             if 200 <= status < 300:

@@ -23,7 +23,6 @@ class Cluster:
         self.turn = random.SystemRandom().randrange(len(self.endpoints))
         self._headers = [("Authorization", f"Bearer {api_key}")] if api_key else []
         self._id = ""
-        self._first_token = 0
 
     def endpoint(self, turn: int) -> Endpoint:
         """Return the endpoint of a turn."""
@@ -48,7 +47,7 @@ class Cluster:
         done: Done,
         fresh: bool = False,
     ) -> Cancel:
-        """Send a request that names the newest cluster, and discard responses of older clusters."""
+        """Send a request that names the known cluster, and discard responses of other clusters."""
         headers += self._headers
         if body:
             headers.append(("Content-Type", "application/json"))
@@ -57,7 +56,7 @@ class Cluster:
 
         def checked(outcome: Response | Exception) -> None:
             if isinstance(outcome, Response) and not self._accepts(outcome):
-                outcome = ConnectionError("the response is from an older cluster")
+                outcome = ConnectionError("the response is from another cluster")
             done(outcome)
 
         return endpoint.send(method, path, headers, body.encode(), checked, fresh)
@@ -66,7 +65,11 @@ class Cluster:
         identity = _IDENTITY.fullmatch(response.headers.get(b"evermind-cluster", b""))
         if not identity:
             return True
-        name, first_token = identity[1].decode(), int(identity[2])
-        if first_token > self._first_token:
-            self._id, self._first_token = name, first_token
-        return self._id in ("", name) or response.status == 421
+        name = identity[1].decode()
+        # All ids have the same length, so only a whole id can match.
+        ancestors = response.headers.get(b"evermind-ancestors", b"")
+        if self._id not in ("", name) and self._id.encode() not in ancestors:
+            return response.status == 421
+        if response.status != 401 and (self._id or int(identity[2])):
+            self._id = name
+        return True

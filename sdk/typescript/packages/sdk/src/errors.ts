@@ -87,7 +87,7 @@ export class AuthError extends EvermindError {}
 export class RateLimitedError extends EvermindError {}
 /**
  * The cluster is unavailable. With `no_leader`, `no_cluster`, `not_ready`, `restoring`, `stopping`
- * or `wrong_cluster` (only nodes of an older cluster responded), the request had no effect. With
+ * or `wrong_cluster` (only nodes of another cluster responded), the request had no effect. With
  * `unreachable`, no node responded, and a request that was sent before its connection broke may
  * have taken effect.
  */

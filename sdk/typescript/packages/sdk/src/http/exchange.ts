@@ -155,6 +155,8 @@ export function read(url: string, response: HttpResponse, sent: Moment): Reply {
   let message = problem?.message ?? `HTTP ${status} without an Evermind error`;
   // Without a code the response is from another server, for example a proxy.
   let code = problem?.code ?? (ok ? 'not_understood' : `http_${status}`);
+  if (code === 'wrong_cluster')
+    message += '; hint: check the endpoints, or restart the client if its cluster was replaced';
   if (redirect) {
     // A redirect turns a POST into a GET, and another origin must not receive the API key.
     message = `${new URL(url).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;

@@ -20,6 +20,9 @@ public record Reply(Object json, Failure failure, Moment sent) {
     Failure failure = null;
     if (json instanceof JsonObject body && body.get("code") instanceof String code) {
       String message = body.getString("message", body.getString("detail", code));
+      if (code.equals("wrong_cluster")) {
+        message += "; hint: check the endpoints, or restart the client if its cluster was replaced";
+      }
       failure = new Failure(code, message, status, retryAfterMs, null);
     } else if (status / 100 != 2) {
       String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";

@@ -17,7 +17,7 @@ import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 
 /**
- * Sends each request once, and only to the newest cluster that has responded
+ * Sends each request once, and only to the client's cluster or one of its successors
  * (docs/reference/clients.md).
  */
 final class Sender {
@@ -27,7 +27,6 @@ final class Sender {
   private final OwnedHttpClient http;
   private final String authorization;
   private String clusterId;
-  private long firstToken;
 
   /** Creates a sender. The API key and the TLS context may be null. */
   Sender(Loop loop, String apiKey, SSLContext tls) {
@@ -64,8 +63,7 @@ final class Sender {
       HttpHeaders headers = response.headers();
       double retryAfterMs = 1e3 * number(headers.firstValue("retry-after").orElse(""));
       Reply reply = Reply.of(response.statusCode(), body.parse(), retryAfterMs);
-      String identity = headers.firstValue("evermind-cluster").orElse("");
-      loop.execute(() -> done.accept(checkCluster(identity, reply)));
+      loop.execute(() -> done.accept(checkCluster(response, reply)));
     } catch (IOException | InterruptedException | RuntimeException e) {
       Failure failure = body.isTooLarge ? Failure.NOT_UNDERSTOOD : failure(request, e);
       loop.execute(() -> done.accept(Reply.failed(failure)));
@@ -92,22 +90,26 @@ final class Sender {
     return builder.build();
   }
 
-  private Reply checkCluster(String identity, Reply reply) {
+  private Reply checkCluster(HttpResponse<?> response, Reply reply) {
+    String identity = response.headers().firstValue("evermind-cluster").orElse("");
     int slash = identity.indexOf('/');
     if (slash <= 0) {
       return reply;
     }
     String id = identity.substring(0, slash);
-    long token = number(identity.substring(slash + 1));
-    if (token > firstToken) {
-      clusterId = id;
-      firstToken = token;
+    // All ids have the same length, so only a whole id can match.
+    String ancestors = response.headers().firstValue("evermind-ancestors").orElse("");
+    if (clusterId != null && !id.equals(clusterId) && !ancestors.contains(clusterId)) {
+      // Unless it was refused, the request was sent before the client moved to its cluster.
+      return reply.failedWith("wrong_cluster")
+          ? reply
+          : Reply.failed(Failure.of("unreachable", "the response is from another cluster"));
     }
-    // Unless it was refused, the request was sent before the client moved to a newer cluster.
-    boolean isOld = clusterId != null && !id.equals(clusterId);
-    return isOld && !reply.failedWith("wrong_cluster")
-        ? Reply.failed(Failure.of("unreachable", "the response is from an older cluster"))
-        : reply;
+    long firstToken = number(identity.substring(slash + 1));
+    if (response.statusCode() != 401 && (clusterId != null || firstToken > 0)) {
+      clusterId = id;
+    }
+    return reply;
   }
 
   private static Failure failure(Request request, Exception error) {
