@@ -12,6 +12,7 @@ pub(crate) mod output;
 pub(crate) mod plural;
 pub(crate) mod progress;
 pub(crate) mod running_dev;
+pub(crate) mod shell;
 pub(crate) mod status_connection;
 pub(crate) mod table;
 pub(crate) mod target;

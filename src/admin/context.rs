@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::cli::connection::API_KEY;
 use crate::cli::contexts::{Context, Contexts};
 use crate::cli::target::{CONTEXT_VARIABLE, URL_VARIABLE};
-use crate::cli::{output, table};
+use crate::cli::{output, shell, table};
 
 /// Save the addresses and credentials of clusters, and switch between them
 ///
@@ -222,8 +222,9 @@ fn env(name: &Name) -> Result<(), Failure> {
             "hint: the application also needs the CA: run `evermind context ca {name} > ca.crt`, and set EVERMIND_CA_FILE (for Node.js, NODE_EXTRA_CA_CERTS) to that file"
         );
     }
-    output::line(&format!("{URL_VARIABLE}={}", context.urls.join(",")))?;
-    output::line(&format!("{API_KEY}={key}"))
+    let urls = context.urls.join(",");
+    output::line(&format!("{URL_VARIABLE}={}", shell::quote(&urls)))?;
+    output::line(&format!("{API_KEY}={}", shell::quote(key)))
 }
 
 fn ca(name: &Name) -> Result<(), Failure> {

@@ -11,6 +11,7 @@ use super::licences::all_pages;
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
 use crate::cli::output::{self, Output};
+use crate::cli::shell;
 
 /// Timeout for reading the licences. It is short, because the command already has its result.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -114,7 +115,10 @@ async fn check(operator: &Client, identity: &str) -> Result<(), Failure> {
     let is_meant = |licence: &&LicenceInfo| licence.id == identity || licence.name == identity;
     let advice = |licence: &LicenceInfo| {
         let (id, name, identity) = (&licence.id, &licence.name, &licence.identity);
-        format!("for the licence {id} ({name:?}), pass --identity {identity}")
+        format!(
+            "for the licence {id} ({name:?}), pass --identity {}",
+            shell::quote(identity)
+        )
     };
     // Names need not be unique.
     let meant: Vec<_> = licences.iter().filter(is_meant).map(advice).collect();

@@ -11,6 +11,7 @@ use evermind_server::{HTTP_PORT, PEER_PORT, PeerAddress, TlsName};
 use super::node_file;
 use crate::cli::contexts::{self, Context, Contexts};
 use crate::cli::output;
+use crate::cli::shell;
 
 /// Create the configuration file for the nodes of a new cluster
 ///
@@ -110,7 +111,7 @@ fn short(node: &PeerAddress) -> String {
 
 fn next_steps(args: &Args, contexts: &Path) -> String {
     let name = args.out.file_name().unwrap_or_default().to_string_lossy();
-    let name = shlex::try_quote(&name).unwrap_or_default();
+    let name = shell::quote(&name);
     format!(
         "Wrote {}. It holds the cluster's secrets: keep it private.\n\
          Saved the admin token in {}, as the current context `{}`.\n\n\

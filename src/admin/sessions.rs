@@ -14,6 +14,7 @@ use crate::cli::client_error::{to_failure, to_failure_of_force};
 use crate::cli::connection::Connection;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::shell;
 use crate::cli::{duration, table};
 
 /// The prefix of a session's public name.
@@ -171,7 +172,9 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
         let identity = args.scope.identity.as_ref();
-        let flag = identity.map_or(String::new(), |id| format!(" --identity {id}"));
+        let flag = identity.map_or(String::new(), |id| {
+            format!(" --identity {}", shell::quote(id))
+        });
         let failure = Failure::new(format!("no open session is named {name}"))
             .hint(format!(
                 "`evermind session list{flag}` shows the open sessions"

@@ -12,6 +12,7 @@ use evermind_lock::command::NodeId;
 use evermind_process::exit::Failure;
 use evermind_server::tls::{Authority, Certificate, FILES, Files, certificates};
 
+use crate::cli::shell;
 use crate::cli::{output, table};
 
 /// Rotate the CA of a cluster, and check certificates
@@ -157,7 +158,7 @@ fn sign(authority: &Authority, dir: &Path, nodes: &[NodeNames]) -> Result<(), Fa
     let _ = write!(
         text,
         "clients: EVERMIND_CA_FILE={}\nkeep {} offline: anyone who has it can issue certificates\n",
-        dir.join(FILES[0]).display(),
+        shell::quote(&dir.join(FILES[0]).to_string_lossy()),
         dir.join(FILES[1]).display()
     );
     output::write(&text)

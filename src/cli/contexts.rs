@@ -14,6 +14,8 @@ use evermind_process::exit::Failure;
 use evermind_process::{say, secret};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::shell;
+
 /// The variable that overrides the path of the contexts file.
 pub(crate) const FILE_VARIABLE: &str = "EVERMIND_CONTEXTS_FILE";
 
@@ -116,7 +118,7 @@ impl Contexts {
         if secret::is_readable_by_others(path) {
             let path = path.display();
             say!("warning: other users can read the credentials in {path}");
-            say!("hint: run: chmod 600 {path}");
+            say!("hint: run: chmod 600 {}", shell::quote(&path.to_string()));
         }
         from_toml(&text, &path.display().to_string())
     }

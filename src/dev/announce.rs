@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::demo::{COMMANDS, SIGHTS};
 use super::directory::Directory;
 use super::node::{Node, shell_line};
+use crate::cli::shell;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -152,10 +153,10 @@ fn export(nodes: &[(Node, u32)], credentials: &Credentials, directory: &Director
     let ca = ca_file(directory).map(|file| shell_line(&[format!("EVERMIND_CA_FILE={file}")]));
     format!(
         "export EVERMIND_BASE_URL={} EVERMIND_API_KEY={} EVERMIND_LICENCE_KEY={} EVERMIND_ADMIN_TOKEN={}{}{}",
-        urls.join(","),
-        credentials.api_key,
-        credentials.licence_key,
-        credentials.admin_token,
+        shell::quote(&urls.join(",")),
+        shell::quote(&credentials.api_key),
+        shell::quote(&credentials.licence_key),
+        shell::quote(&credentials.admin_token),
         if ca.is_some() { " " } else { "" },
         ca.unwrap_or_default()
     )

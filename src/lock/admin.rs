@@ -14,6 +14,7 @@ use crate::cli::connection::Connection;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::shell;
 use crate::cli::table;
 
 /// The lock to administer, and the credentials to use.
@@ -167,7 +168,10 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Er
     let page = client.waiters(args.target.lock(), args.cursor.as_deref(), args.limit);
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     if let Some(cursor) = &response.value.cursor {
-        say!("hint: there are more waiters: repeat the command with --cursor {cursor}");
+        say!(
+            "hint: there are more waiters: repeat the command with --cursor {}",
+            shell::quote(cursor)
+        );
     }
     let nothing = response.value.waiters.is_empty().then_some("no waiters");
     let output = Output {

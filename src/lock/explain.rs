@@ -15,6 +15,7 @@ use crate::cli::client_error::to_failure;
 use crate::cli::duration;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::shell::quote;
 
 /// Maximum waiters that are shown.
 const QUEUE_MAX: u32 = 10;
@@ -205,7 +206,6 @@ fn name(party: &WaitParty) -> String {
 
 /// Returns a `lock` command that is safe to paste: another client has chosen the key.
 fn command(target: &Target, verb: &str, key: &str) -> String {
-    let quote = |text| shlex::try_quote(text).unwrap_or_default();
     let identity = target.scope.identity.as_deref();
     let identity = identity.map(|identity| format!(" --identity {}", quote(identity)));
     let end = if key.starts_with('-') { " --" } else { "" };

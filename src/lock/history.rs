@@ -10,6 +10,7 @@ use super::admin::{Scope, shown};
 use crate::admin::identity::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::shell;
 use crate::cli::{duration, table};
 
 /// List who held a lock and who waited for it: current requests, then the latest to end
@@ -45,7 +46,10 @@ pub(super) async fn list(client: &Client, args: &Args) -> Result<Found, Error> {
     };
     let response = progress::wait_for(client, NO_RESPONSE_YET, client.history(&query)).await?;
     if let Some(cursor) = &response.value.cursor {
-        say!("hint: there are older records: repeat the command with --cursor {cursor}");
+        say!(
+            "hint: there are older records: repeat the command with --cursor {}",
+            shell::quote(cursor)
+        );
     }
     let page = response.value;
     let nothing = (page.records.is_empty() && page.cursor.is_none()).then_some("no records");

@@ -8,6 +8,7 @@ use super::show;
 use crate::admin::identity::Found;
 use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::shell;
 
 /// List held locks
 #[derive(Debug, clap::Args)]
@@ -34,7 +35,7 @@ pub(super) async fn held(client: &Client, args: &Args) -> Result<Found, Error> {
     let response = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
     let page = response.value;
     if let Some(cursor) = &page.cursor {
-        let cursor = shlex::try_quote(cursor).unwrap_or_default();
+        let cursor = shell::quote(cursor);
         say!("hint: there are more locks: repeat the command with --cursor {cursor}");
     }
     let nothing = (page.locks.is_empty() && page.cursor.is_none()).then_some("no locks");

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -137,6 +138,21 @@ fn credentials_go_only_to_the_urls_of_their_context() {
     let warning = "EVERMIND_APIKEY; did you mean EVERMIND_API_KEY?";
     assert!(ended.stderr.contains(warning), "{ended:?}");
     assert!(!own.paths().is_empty() && other.paths().is_empty());
+}
+
+#[test]
+fn a_shell_reads_the_printed_variables_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = "http://a$(id);b:1";
+    let key = r#"~0123456789$HOME`id`,'"\;{a,b}"#;
+    let ann = User::new("ann", dir.path());
+    ann.import(url, key);
+    let script = ann.ok("context env") + r#"printf %s "$EVERMIND_BASE_URL $EVERMIND_API_KEY""#;
+    let read = Command::new("sh").args(["-c", &script]).output().unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&read.stdout),
+        format!("{url} {key}")
+    );
 }
 
 #[test]
