@@ -78,9 +78,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     }
     // An election takes longer than in one region.
     world.bootstrapped_us = 10 * SECOND_US;
-    for id in NODES {
-        world.start(id);
-    }
+    world.form_cluster(HOME);
     let is_long = seed.is_multiple_of(LONG_EVERY);
     if is_long {
         // As many requests as in a short seed.

@@ -6,7 +6,6 @@ use evermind_raft::node::{Node, Remembered};
 use serde::Serialize;
 
 use crate::chaos::is_whole;
-use crate::clients::directed::bootstrap::Bootstrap;
 use crate::net::HostId;
 use crate::node::NODES;
 use crate::rng::Rng;
@@ -50,14 +49,7 @@ pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
             ..Layout::THREE
         },
     );
-    world.start_initial_members();
-    if world.layout.has_names() {
-        let bootstrap = Bootstrap {
-            members: world.seeds(),
-            ..Bootstrap::default()
-        };
-        world.add_client(|clients| async move { bootstrap.finish(&clients, SURVIVOR).await });
-    }
+    world.form_cluster(SURVIVOR);
     // Wait until the initial members' addresses are recorded: they determine which member a new
     // node replaces.
     until(&mut world, "all nodes are voters", |world| {

@@ -37,11 +37,11 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Three voters without a spare node, which bootstrap without an operator.
+    /// Three voters without a spare node, configured with seeds.
     pub const THREE: Self = Self {
         voters: 3,
         has_spare: false,
-        setup: Setup::Flags,
+        setup: Setup::Names,
     };
 
     /// Generates the layout of a seed.

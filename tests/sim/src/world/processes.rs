@@ -11,6 +11,7 @@ use evermind_storage::data_dir::{ClusterId, DataDir, Enrolment};
 use super::World;
 use super::layout::{REPLACE_DEAD_AFTER, Setup};
 use super::place::Place;
+use crate::clients::directed::bootstrap::Bootstrap;
 use crate::disk::{DATA_DIR, HostDisk};
 use crate::net::HostId;
 use crate::node::{Flags, Machine, Process, name};
@@ -30,6 +31,18 @@ impl World {
         }
         for id in 1..=self.layout.voters {
             self.start(id);
+        }
+    }
+
+    /// Starts the initial members. With [`Setup::Names`], an operator bootstraps them at `node`.
+    pub fn form_cluster(&mut self, node: HostId) {
+        self.start_initial_members();
+        if self.layout.has_names() {
+            let bootstrap = Bootstrap {
+                members: self.seeds(),
+                ..Bootstrap::default()
+            };
+            self.add_client(move |clients| async move { bootstrap.finish(&clients, node).await });
         }
     }
 

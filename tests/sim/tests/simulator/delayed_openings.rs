@@ -176,9 +176,7 @@ fn opening_requests_delayed_by_59_61_and_120_s() {
     let _rerun_hint = RerunHint;
     let rng = Rng::new(1);
     let mut world = World::new(&rng, Trace::new(None));
-    for id in NODES {
-        world.start(id);
-    }
+    world.form_cluster(NODES[0]);
     while world.now_us() < world.bootstrapped_us || !world.is_whole() {
         assert!(world.now_us() < 30_000_000, "the cluster does not start");
         world.tick();
