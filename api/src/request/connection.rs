@@ -13,6 +13,7 @@ use crate::contract::problem::Problem;
 pub(crate) struct ClientConnection {
     /// The address of the client, or of a proxy in front of the nodes.
     pub(crate) address: IpAddr,
+    pub(crate) is_tls: bool,
     /// The connection's entry in the connection limiter; `None` if there is no limiter.
     pub(crate) slot: Option<Arc<Slot>>,
 }

@@ -48,7 +48,8 @@ async fn visitor<B: Backend>(
     connection: &ClientConnection,
 ) -> Result<Visitor, Problem> {
     let secret = bearer(headers, "key or token")?;
-    let tokens = state.admin_tokens.as_ref();
+    let tokens = state.policy.admin_tokens();
+    let tokens = tokens.as_ref();
     if tokens.is_some_and(|tokens| tokens.name_of(secret).is_some()) {
         let name = authenticate_operator(state, headers, connection)?;
         return Ok(Visitor {
@@ -116,7 +117,9 @@ pub(crate) async fn log_in<B: Backend>(
     headers.insert(AUTHORIZATION, authorization.clone());
     let visitor = visitor(&state, &headers, &connection).await?;
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
-    let is_secure = origin.is_some_and(|origin| origin.starts_with("https://"));
+    // The origin reveals a proxy that terminates TLS.
+    let is_secure =
+        connection.is_tls || origin.is_some_and(|origin| origin.starts_with("https://"));
     let who = (&authorization, visitor.identity.as_deref());
     let cookie = state.browsers.log_in(who, &headers, is_secure)?;
     Ok(with_cookie(json(&visitor), &cookie))

@@ -2,6 +2,7 @@
 
 use std::mem::take;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,14 +16,16 @@ use uuid::Uuid;
 use super::access_log::AccessLog;
 use super::cors::Cors;
 use super::own_cluster::OwnCluster;
-use crate::access::Access;
+use crate::access::{Access, MetricsAccess};
 use crate::admission::browsers::Browsers;
 use crate::backend::Backend;
+use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{Limits, REQUEST_ID_BYTES_MAX};
 use crate::metrics::http::HttpMetrics;
 use crate::request::auth::lacks_authorization;
 use crate::request::connection::{ClientConnection, full};
+use crate::request::policy::Policy;
 use crate::request::respond::{method_not_allowed, not_found};
 use crate::request::state::AppState;
 use crate::routes::audit::RequestId;
@@ -40,6 +43,7 @@ pub struct App {
     locks: Arc<dyn LockRoutes>,
     router: Router,
     limits: Arc<Limits>,
+    policy: Arc<Policy>,
     metrics: Arc<HttpMetrics>,
     browsers: Arc<Browsers>,
     cors: Option<Arc<Cors>>,
@@ -62,6 +66,7 @@ impl App {
             .with_state(Arc::clone(&state));
         Self {
             cluster: Arc::new(OwnCluster::new(Arc::clone(&state))),
+            policy: Arc::clone(&state.policy),
             locks: state,
             router,
             limits: Arc::new(limits),
@@ -80,6 +85,17 @@ impl App {
         let label = (!label.is_empty()).then_some(label);
         self.region = label.and_then(|label| HeaderValue::from_str(label).ok());
         self
+    }
+
+    /// Replaces [`Access::admin`], [`Access::metrics`] and [`Limits::licence_requests_per_second`].
+    /// The console logins and event streams of a removed admin token end.
+    pub fn reload(
+        &self,
+        admin: Option<AdminTokens>,
+        metrics: MetricsAccess,
+        licence_requests_per_second: Option<NonZeroU32>,
+    ) {
+        self.policy.set(admin, metrics, licence_requests_per_second);
     }
 
     /// Returns the path templates of all routes, such as `/v1/locks/{key}`.
@@ -134,6 +150,7 @@ impl App {
     pub async fn call(&self, request: Request<Body>, from: IpAddr) -> Response<Body> {
         let connection = ClientConnection {
             address: from,
+            is_tls: false,
             slot: None,
         };
         self.answer(request, connection).await

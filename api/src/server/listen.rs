@@ -15,6 +15,11 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     fn has_ended(&self) -> bool {
         false
     }
+
+    /// Returns `true` if the connection uses TLS.
+    fn is_tls(&self) -> bool {
+        false
+    }
 }
 
 impl Socket for TcpStream {

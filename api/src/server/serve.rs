@@ -161,6 +161,7 @@ async fn connection<S: Socket>(
     };
     // A handshake that fails is as normal as a malformed request.
     let Ok(Ok(stream)) = opened else { return };
+    let is_tls = stream.is_tls();
     let phase = Arc::new(ConnectionPhase::new(limits.half_close_grace));
     let io = TokioIo::new(ObservedStream::new(stream, Arc::clone(&phase)));
     let is_leaving = AtomicBool::new(*stages.borrow() != Stage::Serving);
@@ -180,10 +181,12 @@ async fn connection<S: Socket>(
             }
             let connection = ClientConnection {
                 address: from,
+                is_tls,
                 slot: Some(Arc::clone(slot)),
             };
             let mut response = app.answer(request, connection).await;
-            if is_leaving.load(Ordering::Relaxed) {
+            // Hyper does not wait for the rest of an unread body, and would close without notice.
+            if is_leaving.load(Ordering::Relaxed) || !phase.is_request_read() {
                 let headers = response.headers_mut();
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }

@@ -122,6 +122,10 @@ pub(crate) enum HttpSocket {
 }
 
 impl Socket for HttpSocket {
+    fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+
     fn has_ended(&self) -> bool {
         match self {
             Self::Plain(stream) => stream.has_ended(),
