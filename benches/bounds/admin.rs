@@ -6,8 +6,9 @@ use evermind_lock::command::{
 use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::limits::{
     API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
-    KEYS_PER_REQUEST_MAX, LICENCES_MAX, MEMBERS_MAX,
+    KEYS_PER_REQUEST_MAX, LICENCES_MAX, LOGOUTS_PER_GROUP_MAX, MEMBERS_MAX,
 };
+use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::AuditText;
 use evermind_lock::names::NodeName;
@@ -239,6 +240,18 @@ pub(crate) fn rewind_date(w: &mut World) -> Action {
         }
     }
     Action::RewindDate(0)
+}
+
+/// The logout displaces the oldest of its group.
+pub(crate) fn log_out(w: &mut World) -> Action {
+    let end = |expires_ms| {
+        let id = [0; 12];
+        Action::LogOut(LoginGroup([0; 8]), Login { expires_ms, id })
+    };
+    for expires_ms in 0..LOGOUTS_PER_GROUP_MAX as u64 {
+        w.must(end(expires_ms));
+    }
+    end(u64::MAX)
 }
 
 pub(crate) fn end_hold_off(_: &mut World) -> Action {

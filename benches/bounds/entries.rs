@@ -74,6 +74,7 @@ cases! {
     Action::BeginAudit(_) => admin::begin_audit;
     Action::EndAudit { .. } => admin::end_audit;
     Action::RewindDate(_) => admin::rewind_date;
+    Action::LogOut(..) => admin::log_out;
     Action::EndHoldOff => admin::end_hold_off;
     Action::Bootstrap { .. } => admin::bootstrap_cluster;
     Action::Initialize(_) => admin::initialize_cluster;

@@ -2,6 +2,7 @@
 
 use crate::description::ClaimId;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
+use crate::logout::LoginGroup;
 use crate::names::Resource;
 use crate::record::{ClientKey, RecordKey};
 use crate::request::DedupId;
@@ -27,6 +28,7 @@ pub struct Changes {
     pub(crate) reserved_nodes: Changed<NodeId>,
     pub(crate) sessions: Changed<SessionId>,
     pub(crate) pinned_limits: Changed<Resource>,
+    pub(crate) logouts: Changed<LoginGroup>,
 }
 
 impl Changes {
@@ -48,6 +50,7 @@ impl Changes {
             + self.reserved_nodes.len()
             + self.sessions.len()
             + self.pinned_limits.len()
+            + self.logouts.len()
     }
 
     /// Returns `true` if nothing changed.
@@ -94,6 +97,7 @@ impl Changes {
             .chain(pinned_limits)
             .chain(digests)
             .chain(self.roster.then_some(RecordKey::Roster))
+            .chain(self.logouts.keys().copied().map(RecordKey::Logouts))
     }
 }
 

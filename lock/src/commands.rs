@@ -82,6 +82,10 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::DeleteApiKey { licence, hash } => accounts::delete_api_key(t, &licence, hash)?,
         Action::DeleteApiKeyById { licence, key } => accounts::delete_by_id(t, licence, key)?,
         Action::EndAudit { event, outcome } => state.audit_log.end(event, outcome),
+        Action::LogOut(group, login) => {
+            let licences = state.accounts.licences().len();
+            state.logouts.add(group, login, licences)?;
+        }
         Action::EndHoldOff => state.hold_off.end(state.now_ms),
         Action::RecordMember(report) => state.cluster.record(report)?,
         Action::ChangeMember(change) => state.cluster.change(change)?,

@@ -86,7 +86,7 @@ mod transition;
 pub use format::record;
 pub use model::{
     audit, claim, command, description, key_set, key_terms, level, licence, limits, lineage,
-    lock_event, member, metering, names, outcome, session, view,
+    lock_event, logout, member, metering, names, outcome, session, view,
 };
 pub(crate) use model::{client_operation, ids, request};
 

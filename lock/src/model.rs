@@ -13,6 +13,7 @@ pub mod licence;
 pub mod limits;
 pub mod lineage;
 pub mod lock_event;
+pub mod logout;
 pub mod member;
 pub mod metering;
 pub mod names;

@@ -19,10 +19,11 @@ use locks::hold_off::HoldOff;
 use locks::lock::Lock;
 use locks::pinned_limits::PinnedLimits;
 use locks::waiter::Waiter;
+use logouts::LogoutLists;
 use sessions::Sessions;
 
 use crate::claim::LockMode;
-use crate::collections::HashKey;
+use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
 use crate::level::{ClusterVersion, LEVEL_2};
@@ -37,6 +38,7 @@ pub(crate) mod changed;
 pub(crate) mod cluster;
 pub(crate) mod dedup;
 pub(crate) mod locks;
+pub(crate) mod logouts;
 pub(crate) mod roster;
 pub(crate) mod sessions;
 mod shares;
@@ -61,6 +63,7 @@ pub(crate) struct State {
     pub(crate) forced_releases: ForcedReleases,
     pub(crate) sessions: Sessions,
     pub(crate) pinned_limits: PinnedLimits,
+    pub(crate) logouts: LogoutLists,
     /// The lock events emitted by the log entry being applied. Not replicated.
     pub(crate) lock_events: Vec<LockEvent>,
 }
@@ -113,6 +116,7 @@ impl State {
             forced_releases: ForcedReleases::default(),
             sessions: Sessions::new(hash_key),
             pinned_limits: PinnedLimits::new(hash_key),
+            logouts: LogoutLists::restore(CowMap::new(hash_key)),
             lock_events: Vec::new(),
         }
     }

@@ -4,23 +4,22 @@
 //! can decrypt the cookie, and then checks the key or token as in any other request. After the
 //! login the page never has the secret, so no script can read it.
 
-mod log_outs;
 mod seal;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use evermind_lock::limits::LOGOUT_HORIZON_MS;
+use evermind_lock::logout::{Login, LoginGroup, Logouts};
 use evermind_protocol::Code;
 use evermind_raft::peer::Secret;
 use http::header::{AUTHORIZATION, COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 
-pub(crate) use self::log_outs::Browser;
-
-use self::log_outs::LogOuts;
 use self::seal::{LogInId, Seal};
 use crate::contract::problem::Problem;
 use crate::contract::secrets::hash;
@@ -34,12 +33,22 @@ const LOGIN_LIFETIME_MS: u64 = 8 * 60 * 60 * 1_000;
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
 const HOST_ONLY: &str = "__Host-";
 
+/// A console login, stored as an extension in the browser's requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Browser {
+    pub(crate) group: LoginGroup,
+    pub(crate) login: Login,
+}
+
 pub(crate) struct Browsers {
     /// The cookie name, unique per cluster. Browsers share cookies between the ports of a host, so
     /// two clusters of `evermind dev` would otherwise overwrite each other's cookies.
     cookie: String,
     seal: Seal,
-    log_outs: Mutex<LogOuts>,
+    /// The logouts at this node that a cluster version below 3 could not replicate.
+    local_logouts: Mutex<BTreeMap<LoginGroup, Logouts>>,
+    /// Returns `true` if the lock table has the logout of a login.
+    is_logged_out: Box<dyn Fn(Browser) -> bool + Send + Sync>,
     /// Returns Unix time, in ms.
     wall_ms: Box<dyn Fn() -> u64 + Send + Sync>,
 }
@@ -70,17 +79,19 @@ impl Browsers {
         secret: Option<&Secret>,
         cluster_id: &[u8; 16],
         wall_ms: impl Fn() -> u64 + Send + Sync + 'static,
+        is_logged_out: impl Fn(Browser) -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
             // Only the part of the id that is public anyway: see `Seal::new`.
             cookie: format!("evermind-console-{}", HEXLOWER.encode(&cluster_id[..4])),
             seal: Seal::new(secret, cluster_id),
-            log_outs: Mutex::default(),
+            local_logouts: Mutex::default(),
+            is_logged_out: Box::new(is_logged_out),
             wall_ms: Box::new(wall_ms),
         }
     }
 
-    /// Logs a browser in, replacing its previous login, and returns the `Set-Cookie` value.
+    /// Logs a browser in, and returns the `Set-Cookie` value.
     /// `identity` is `None` for an admin token. `is_secure` is true if the browser uses HTTPS.
     ///
     /// # Errors
@@ -88,12 +99,10 @@ impl Browsers {
     pub(crate) fn log_in(
         &self,
         (authorization, identity): (&HeaderValue, Option<&str>),
-        before: &HeaderMap,
         is_secure: bool,
     ) -> Result<String, getrandom::Error> {
         let mut id = LogInId::default();
         getrandom::fill(&mut id)?;
-        self.log_out(before);
         let expires_ms = (self.wall_ms)() + LOGIN_LIFETIME_MS;
         let team = identity.map_or([0; 32], |identity| hash(identity.as_bytes()).0);
         let contents = [
@@ -105,12 +114,22 @@ impl Browsers {
         Ok(self.set_cookie(&value, Duration::from_millis(LOGIN_LIFETIME_MS), is_secure))
     }
 
-    /// Logs a browser out, and returns the `Set-Cookie` value that deletes its cookie. Only this
-    /// node refuses a copy of the cookie from now on.
-    pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
-        if let Ok((browser, _)) = self.find(headers) {
-            self.log_outs.lock().insert(browser, (self.wall_ms)());
-        }
+    /// Returns the valid login in the request's cookie, if there is one.
+    pub(crate) fn login_of(&self, headers: &HeaderMap) -> Option<Browser> {
+        self.find(headers).ok().map(|(browser, _)| browser)
+    }
+
+    /// Ends a login at this node only, until it restarts.
+    pub(crate) fn log_out_locally(&self, browser: Browser) {
+        let mut logouts = self.local_logouts.lock();
+        logouts
+            .entry(browser.group)
+            .or_default()
+            .insert(browser.login);
+    }
+
+    /// Returns the `Set-Cookie` value that deletes the request's cookie.
+    pub(crate) fn delete_cookie(&self, headers: &HeaderMap) -> String {
         let is_secure = self.value(headers).is_some_and(|(_, is_secure)| is_secure);
         self.set_cookie("", Duration::ZERO, is_secure)
     }
@@ -130,11 +149,20 @@ impl Browsers {
         }))
     }
 
-    /// Fails if a login has expired, or was ended at this node.
+    /// Fails if a login has expired, or was ended.
     pub(crate) fn check(&self, browser: Browser) -> Result<(), NotLoggedIn> {
-        if (self.wall_ms)() >= browser.expires_ms {
+        let left_ms = browser.login.expires_ms.saturating_sub((self.wall_ms)());
+        let covers = |logouts: &Logouts| logouts.covers(browser.login);
+        // A cookie from a clock that was far ahead would otherwise last for years.
+        if left_ms == 0 || left_ms > LOGOUT_HORIZON_MS {
             Err(NotLoggedIn::Expired)
-        } else if self.log_outs.lock().contains(browser) {
+        } else if (self.is_logged_out)(browser)
+            || self
+                .local_logouts
+                .lock()
+                .get(&browser.group)
+                .is_some_and(covers)
+        {
             Err(NotLoggedIn::LoggedOut)
         } else {
             Ok(())
@@ -155,9 +183,11 @@ impl Browsers {
         let mut authorization = HeaderValue::from_bytes(authorization).ok()?;
         authorization.set_sensitive(true);
         let browser = Browser {
-            id,
-            expires_ms: u64::from_be_bytes(expires_ms),
-            team,
+            group: LoginGroup(team),
+            login: Login {
+                expires_ms: u64::from_be_bytes(expires_ms),
+                id,
+            },
         };
         Some((browser, authorization))
     }

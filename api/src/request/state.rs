@@ -9,18 +9,18 @@ use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use crate::access::{Access, AuditFile, MetricsAccess};
+use super::policy::Policy;
+use crate::access::{Access, AuditFile};
 use crate::admission::batch_pool::BatchPool;
 use crate::admission::batch_turns::BatchTurns;
-use crate::admission::browsers::Browsers;
+use crate::admission::browsers::{Browser, Browsers};
 use crate::admission::pages::Pages;
-use crate::admission::rate_limit::{AddressRate, AuditedRate, LicenceRate};
+use crate::admission::rate_limit::{AddressRate, AuditedRate};
 use crate::admission::refusal_log::RefusalLog;
 use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::{Backend, Clock, Events};
-use crate::contract::admin_tokens::AdminTokens;
 use crate::limits::Limits;
 use crate::metrics::deadlocks::DeadlockCounts;
 use crate::metrics::gauges::Gauges;
@@ -32,10 +32,8 @@ pub(crate) struct AppState<B> {
     pub(crate) unknown_api_keys: UnknownKeys,
     pub(crate) unknown_licence_keys: UnknownKeys,
     pub(crate) limits: Limits,
-    /// The accepted admin tokens. `None` disables the admin routes.
-    pub(crate) admin_tokens: Option<AdminTokens>,
+    pub(crate) policy: Arc<Policy>,
     pub(crate) audit_file: Option<Arc<dyn AuditFile>>,
-    pub(crate) licence_rate: Option<LicenceRate>,
     pub(crate) address_rate: AddressRate,
     pub(crate) audited_rate: AuditedRate,
     pub(crate) refusal_log: RefusalLog,
@@ -51,7 +49,6 @@ pub(crate) struct AppState<B> {
     /// Allows one backup at a time, because a backup may copy the whole lock table.
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) http_metrics: Arc<HttpMetrics>,
-    pub(crate) metrics_access: MetricsAccess,
     pub(crate) gauges: Arc<Gauges>,
     pub(crate) deadlocks: DeadlockCounts,
     pub(crate) browsers: Arc<Browsers>,
@@ -85,22 +82,38 @@ impl<B: Backend> AppState<B> {
     pub(crate) fn new(backend: B, limits: Limits, access: Access) -> Self {
         let (events, clock) = (backend.events(), backend.clone());
         let wall_ms = move || clock.now_ms(Clock::Wall);
-        let browsers = Browsers::new(access.cluster_secret.as_ref(), &events.cluster_id, wall_ms);
+        let node = backend.clone();
+        let is_logged_out = move |Browser { group, login }| {
+            let read = node.read(Consistency::Stale, |table| {
+                table.is_logged_out(group, login)
+            });
+            !matches!(read.now_or_never(), Some(Ok(false)))
+        };
+        let browsers = Browsers::new(
+            access.cluster_secret.as_ref(),
+            &events.cluster_id,
+            wall_ms,
+            is_logged_out,
+        );
+        let policy = Policy::default();
+        policy.set(
+            access.admin,
+            access.metrics,
+            limits.licence_requests_per_second,
+        );
         Self {
             events,
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),
-            admin_tokens: access.admin,
+            policy: Arc::new(policy),
             audit_file: access.audit_file,
             http_metrics: Arc::default(),
-            metrics_access: access.metrics,
             gauges: access.gauges,
             deadlocks: DeadlockCounts::default(),
             advises: access.advises,
             browsers: Arc::new(browsers),
             retry_costs: RetryCosts::new(std::time::Instant::now()),
-            licence_rate: limits.licence_requests_per_second.map(LicenceRate::new),
             address_rate: AddressRate::new(limits.address_requests_per_second),
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),

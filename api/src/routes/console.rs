@@ -1,12 +1,17 @@
 //! `/console/session`: logs a browser in to the console, and out.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use data_encoding::HEXLOWER;
+use evermind_lock::command::Action;
 use evermind_lock::key_terms::Permissions;
+use evermind_lock::names::IdentityId;
 use evermind_protocol::Code;
+use evermind_raft::api::NodeError;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::Serialize;
@@ -19,9 +24,9 @@ use crate::contract::encode::json;
 use crate::contract::fields::{Fields, read_body};
 use crate::contract::problem::Problem;
 use crate::request::auth::{authenticate, authenticate_operator, bearer};
-use crate::request::body;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
+use crate::request::{body, respond};
 
 const NEITHER: &str = "this is neither an API key nor an admin token of this cluster";
 
@@ -121,18 +126,35 @@ pub(crate) async fn log_in<B: Backend>(
     let is_secure =
         connection.is_tls || origin.is_some_and(|origin| origin.starts_with("https://"));
     let who = (&authorization, visitor.identity.as_deref());
-    let cookie = state.browsers.log_in(who, &headers, is_secure)?;
+    // The new cookie replaces an earlier one. A cluster without a leader must still let its operator in.
+    let _ = end_login(&state, &headers).await;
+    let cookie = state.browsers.log_in(who, is_secure)?;
     Ok(with_cookie(json(&visitor), &cookie))
 }
 
+/// Logs a browser out. It keeps its cookie if the logout fails, so that it can try again.
 pub(crate) async fn log_out<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     headers: HeaderMap,
-) -> Response<Body> {
-    with_cookie(
-        crate::request::respond::no_content(),
-        &state.browsers.log_out(&headers),
-    )
+) -> Result<Response<Body>, Problem> {
+    end_login(&state, &headers).await?;
+    let cookie = state.browsers.delete_cookie(&headers);
+    Ok(with_cookie(respond::no_content(), &cookie))
+}
+
+/// Makes the nodes refuse the request's cookie, if it has a valid one.
+async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> Result<(), Problem> {
+    let Some(browser) = state.browsers.login_of(headers) else {
+        return Ok(());
+    };
+    // A lane for each group, so that a flood of logouts delays only that group.
+    let lane = IdentityId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
+    let action = Action::LogOut(browser.group, browser.login);
+    match state.backend.decide_for(&lane, action).await {
+        Err(NodeError::NotUpgraded) => state.browsers.log_out_locally(browser),
+        decided => drop(respond::write(state, ready(decided), respond::done).await?),
+    }
+    Ok(())
 }
 
 fn with_cookie(mut response: Response<Body>, cookie: &str) -> Response<Body> {

@@ -161,6 +161,17 @@ async fn another_node_accepts_a_login_while_its_token_is_valid() {
 }
 
 #[tokio::test]
+async fn a_login_ends_the_previous_one_of_its_browser() {
+    let server = Server::start(Answer::Grant).await;
+    let body = json!({ "secret": ADMIN_TOKEN }).to_string();
+    let (_, reply) = send(&server, "POST /console/session", FROM, &body).await;
+    let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
+    let with = format!("{FROM}cookie: {}\r\n", cookie.split(';').next().unwrap());
+    send(&server, "POST /console/session", &with, &body).await;
+    assert_eq!(status_of(&server, "GET /admin/cluster", &with).await, 401);
+}
+
+#[tokio::test]
 async fn a_failed_login_reports_its_reason() {
     let server = Server::start(Answer::Grant).await;
     let forged = format!("{FROM}cookie: evermind-console-c1c1c1c1=forged\r\n");

@@ -9,6 +9,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
+use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
     Holder, IdempotencyKey, IdentityId, Key, LicenceName, NodeName, Owner, Reason, Resource,
@@ -166,6 +167,13 @@ fn named_action(what: &What) -> Option<Action> {
             name: node_name(number / 8),
         },
         What::RaiseLevel(number @ 208..) => Action::RewindDate(1 << (number - 208)),
+        What::RemoveMember(number @ 128..) => Action::LogOut(
+            LoginGroup([number.saturating_sub(248); 8]),
+            Login {
+                expires_ms: u64::from(number) << 20,
+                id: [0; 12],
+            },
+        ),
         What::RaiseLevel(128..) => Action::EndHoldOff,
         _ => return None,
     })

@@ -61,6 +61,7 @@ enum Tag {
     NameMember,
     InitializeAt,
     RewindDate,
+    LogOut,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,7 +77,7 @@ impl Action {
     pub fn level(&self) -> ClusterVersion {
         let needs_version_2 = match self {
             Self::Initialize(initial) => return initial.level.max(LEVEL_2),
-            Self::RewindDate(_) => return LEVEL_3,
+            Self::RewindDate(_) | Self::LogOut(..) => return LEVEL_3,
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
@@ -151,6 +152,7 @@ impl Serialize for Action {
             Self::ForceRelease(value) => (Tag::ForceRelease, value).serialize(s),
             Self::EvictWaiter(value) => (Tag::EvictWaiter, value).serialize(s),
             Self::RewindDate(value) => (Tag::RewindDate, value).serialize(s),
+            Self::LogOut(group, login) => (Tag::LogOut, group, login).serialize(s),
             Self::SetLimit(value) => (Tag::SetLimit, value).serialize(s),
             Self::KeepSessions(value) => (Tag::KeepSessions, value).serialize(s),
             Self::CloseSession(value) => (Tag::CloseSession, value).serialize(s),
@@ -298,6 +300,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::ForceRelease => Action::ForceRelease(next(f)?),
             Tag::EvictWaiter => Action::EvictWaiter(next(f)?),
             Tag::RewindDate => Action::RewindDate(next(f)?),
+            Tag::LogOut => Action::LogOut(next(f)?, next(f)?),
             Tag::SetLimit => Action::SetLimit(next(f)?),
             Tag::KeepSessions => Action::KeepSessions(next(f)?),
             Tag::CloseSession => Action::CloseSession(next(f)?),

@@ -13,6 +13,7 @@ use crate::key_terms::KeyTerms;
 use crate::level::{ClusterVersion, LEVEL_2, LEVEL_3, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
 pub use crate::lineage::Lineage;
+use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
 use crate::names::Resource;
 use crate::request::DedupId;
@@ -69,15 +70,16 @@ pub enum RecordKey {
     Roster,
     /// The single [`Lineage`] record. It is absent if it is empty.
     Lineage,
+    /// The ended console logins of a tenant, or of the operators.
+    Logouts(LoginGroup),
 }
 
 impl RecordKey {
-    /// Returns the lowest cluster version that can store this key: 2 with a [`KeyDigest`] and
-    /// for the [`Roster`], else 1.
+    /// Returns the lowest cluster version that can store this key.
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) | Self::Roster => LEVEL_2,
-            Self::Lineage => LEVEL_3,
+            Self::Lineage | Self::Logouts(_) => LEVEL_3,
             _ => LEVEL_MIN,
         }
     }
@@ -113,11 +115,12 @@ pub enum Record {
     PinnedLimit(PinnedLimit),
     Roster(Roster),
     Lineage(Lineage),
+    Logouts(Logouts),
 }
 
 impl Record {
-    /// Returns the cluster version whose format is used to store this record. This is 2 for record
-    /// types and lock features that version 2 introduced, and otherwise 1.
+    /// Returns the cluster version whose format is used to store this record. That version
+    /// introduced the type of the record, or a feature of the lock.
     pub fn level(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => LEVEL_2,
@@ -129,7 +132,7 @@ impl Record {
             | Self::Session(_)
             | Self::PinnedLimit(_)
             | Self::Roster(_) => LEVEL_2,
-            Self::Lineage(_) => LEVEL_3,
+            Self::Lineage(_) | Self::Logouts(_) => LEVEL_3,
             _ => LEVEL_MIN,
         }
     }
@@ -156,6 +159,7 @@ enum Tag {
     PinnedLimit,
     Roster,
     Lineage,
+    Logouts,
 }
 
 impl Serialize for Record {
@@ -179,6 +183,7 @@ impl Serialize for Record {
             Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
             Self::Roster(value) => (Tag::Roster, value).serialize(s),
             Self::Lineage(value) => (Tag::Lineage, value).serialize(s),
+            Self::Logouts(value) => (Tag::Logouts, value).serialize(s),
         }
     }
 }
@@ -219,6 +224,7 @@ impl<'de> Visitor<'de> for RecordVisitor {
             Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
             Tag::Roster => Record::Roster(next(f)?),
             Tag::Lineage => Record::Lineage(next(f)?),
+            Tag::Logouts => Record::Logouts(next(f)?),
         })
     }
 }

@@ -14,6 +14,7 @@ pub use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::KeyTerms;
 use crate::level::ClusterVersion;
 use crate::licence::Period;
+use crate::logout::{Login, LoginGroup};
 use crate::member::Role;
 pub use crate::member::{
     AddMember, ChangeMember, InitialMember, Initialize, JoinMember, MemberReport,
@@ -206,6 +207,8 @@ pub enum Action {
     /// ahead. Licences and API keys that expire after that time are valid again. A later time than
     /// the cluster's date has no effect.
     RewindDate(u64),
+    /// Ends a login to the console, so that every node refuses its cookie.
+    LogOut(LoginGroup, Login),
 }
 
 impl Action {
@@ -246,6 +249,7 @@ impl Action {
             Action::JoinMember(_) => "join-member",
             Action::NameMember { .. } => "name-member",
             Action::RewindDate(_) => "rewind-date",
+            Action::LogOut(..) => "log-out",
         }
     }
 

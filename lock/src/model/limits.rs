@@ -165,6 +165,10 @@ pub const FORCED_RELEASES_MAX: usize = 16_384;
 pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 /// Maximum forced-release records per lock.
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
+/// Maximum logouts from the console that are stored for one identity, or for all operators.
+pub const LOGOUTS_PER_GROUP_MAX: usize = 32;
+/// A login that expires this much later than a current one comes from a wrong clock, in ms (24 h).
+pub const LOGOUT_HORIZON_MS: u64 = 86_400_000;
 /// Maximum cluster members. Every node must be able to accept connections from this many members.
 pub const MEMBERS_MAX: usize = 64;
 /// Maximum length of a node's name, in bytes: the limit of a DNS name.

@@ -26,6 +26,7 @@ impl LockTable {
             reserved_nodes: take(&mut state.cluster.changed_reserved),
             sessions: take(&mut state.sessions.changed),
             pinned_limits: take(&mut state.pinned_limits.changed),
+            logouts: take(&mut state.logouts.changed),
             licences: take(&mut state.accounts.changed_licences),
         }
     }

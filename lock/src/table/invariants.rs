@@ -93,6 +93,7 @@ impl LockTable {
             "the next fencing token is below the first"
         );
         state.audit_log.check()?;
+        state.logouts.check(state.accounts.licences().len())?;
         state.descriptions.check()?;
         state.forced_releases.check()?;
         state.sessions.check()?;

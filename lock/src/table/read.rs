@@ -9,6 +9,7 @@ use crate::claim::LockMode;
 use crate::description::Description;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
+use crate::logout::{Login, LoginGroup};
 use crate::member::{Member, Role};
 use crate::names::{Holder, IdentityId, NodeName, Resource};
 use crate::outcome::{Granted, Refusal};
@@ -123,6 +124,12 @@ impl LockTable {
     pub fn is_refused(&self, hash: &KeyHash, identity: &IdentityId) -> bool {
         let accounts = &self.state.accounts;
         accounts.is_refused(hash, identity, self.wall_ms())
+    }
+
+    /// Returns `true` if a login to the console was ended before its expiry.
+    pub fn is_logged_out(&self, group: LoginGroup, login: Login) -> bool {
+        let logouts = self.state.logouts.records().get(&group);
+        logouts.is_some_and(|logouts| logouts.covers(login))
     }
 
     /// Returns a licence with its status and usage as of `wall_ms` (ms since 1970), or as of the

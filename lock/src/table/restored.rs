@@ -172,6 +172,7 @@ impl Frozen {
                 | Record::Member(_)
                 | Record::Roster(_)
                 | Record::Client(_)
+                | Record::Logouts(_)
                 | Record::ForcedRelease(_)
                 | Record::ReservedNode(_) => return None,
                 Record::Description(description) => {

@@ -10,6 +10,7 @@ use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
 use crate::lineage::Lineage;
+use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
 use crate::names::{IdentityId, Resource};
 use crate::record::{
@@ -32,6 +33,7 @@ use crate::state::locks::forced_releases::ForcedReleases;
 use crate::state::locks::lock::SharedLock;
 use crate::state::locks::multi_key::add_copies;
 use crate::state::locks::pinned_limits::PinnedLimits;
+use crate::state::logouts::LogoutLists;
 use crate::state::sessions::Sessions;
 
 /// An error in restoring a table from records.
@@ -71,6 +73,7 @@ pub struct Frozen {
     reserved_nodes: Arc<BTreeMap<NodeId, u64>>,
     pub(super) sessions: CowMap<SessionId, Session>,
     pinned_limits: CowMap<Resource, PinnedLimit>,
+    logouts: CowMap<LoginGroup, Logouts>,
     pub(super) roster: Arc<Roster>,
     pub(super) lineage: Lineage,
 }
@@ -120,6 +123,7 @@ impl Frozen {
             .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
             .chain(roster)
             .chain(lineage)
+            .chain(wrap(self.logouts.into_entries(), K::Logouts, R::Logouts))
     }
 
     /// Returns the record with this key, if there is one.
@@ -147,6 +151,7 @@ impl Frozen {
             RecordKey::Member(node) => self.members.get(node).cloned().map(Record::Member),
             RecordKey::Client(key) => self.clients.get(key).cloned().map(Record::Client),
             RecordKey::KeyTerms(id) => self.key_terms.get(id).cloned().map(Record::KeyTerms),
+            RecordKey::Logouts(group) => self.logouts.get(group).cloned().map(Record::Logouts),
             RecordKey::Audit(id) => self.audit.get(id).cloned().map(Record::Audit),
             RecordKey::Description(id) => {
                 let description = self.descriptions.get(id).cloned();
@@ -188,6 +193,7 @@ impl Frozen {
             + self.reserved_nodes.len()
             + self.sessions.len()
             + self.pinned_limits.len()
+            + self.logouts.len()
             + usize::from(!self.roster.is_empty())
             + usize::from(!self.lineage.is_empty())
     }
@@ -242,6 +248,7 @@ impl LockTable {
             lineage: state.lineage.clone(),
             sessions: state.sessions.records().clone(),
             pinned_limits: state.pinned_limits.records().clone(),
+            logouts: state.logouts.records().clone(),
         }
     }
 
@@ -336,6 +343,9 @@ impl Frozen {
             (RecordKey::KeyTerms(id), Record::KeyTerms(terms)) => {
                 self.key_terms.insert(id, terms).is_some()
             }
+            (RecordKey::Logouts(group), Record::Logouts(logouts)) => {
+                self.logouts.insert(group, logouts).is_some()
+            }
             (RecordKey::Audit(id), Record::Audit(event)) => self.audit.insert(id, event).is_some(),
             (RecordKey::Description(mut id), Record::Description(description)) => {
                 id.resource.identity = identities.shared(id.resource.identity);
@@ -413,6 +423,7 @@ impl Frozen {
             descriptions: Descriptions::restore(self.descriptions),
             forced_releases: ForcedReleases::restore(self.forced_releases),
             pinned_limits: PinnedLimits::restore(self.pinned_limits),
+            logouts: LogoutLists::restore(self.logouts),
             lock_events: Vec::new(),
         }
     }

@@ -8,6 +8,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
+use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
     AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, NodeName, Owner, Reason,
@@ -77,6 +78,15 @@ fn role(word: &str) -> Result<Role, String> {
         "leaving" => Ok(Role::Leaving),
         other => Err(format!("no such role: {other}")),
     }
+}
+
+/// `GROUP EXPIRY`: a login to the console.
+pub(crate) fn login(line: &Line<'_>) -> Result<(LoginGroup, Login), String> {
+    let login = Login {
+        expires_ms: line.number(2)?,
+        id: [7; 12],
+    };
+    Ok((LoginGroup(line.number(1)?.to_be_bytes()), login))
 }
 
 fn node_name(word: &str) -> Result<NodeName, String> {
@@ -168,6 +178,10 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             incarnation: line.number(2)?,
         },
         "rewind-date" => Action::RewindDate(line.number(1)?),
+        "log-out" => {
+            let (group, login) = login(line)?;
+            Action::LogOut(group, login)
+        }
         "expire" => Action::Expire,
         "end-hold-off" => Action::EndHoldOff,
         "bootstrap" => Action::Bootstrap {

@@ -22,7 +22,7 @@ use evermind_lock::table::{
 };
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
-use crate::actions::{action, session};
+use crate::actions::{action, login, session};
 use crate::formats::{Samples, decoded};
 use crate::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
@@ -205,6 +205,7 @@ impl Script {
                     other => format!("{other:?}").to_lowercase(),
                 }
             }
+            "logged-out" => logout_text(&self.table, line)?,
             "clients" => self.table.clients().to_string(),
             "attached-nodes" => format!("{:?}", self.table.attached_nodes().collect::<Vec<_>>()),
             "status" => format!(
@@ -308,6 +309,11 @@ fn event_text(event: &LockEvent) -> String {
     let held = event.held_ms.map(|ms| format!(" after {ms} ms"));
     let held = held.unwrap_or_default();
     format!("@{at_ms} {}: {change:?}{mode}{owner}{held}", resource.key)
+}
+
+fn logout_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
+    let (group, login) = login(line)?;
+    Ok(table.is_logged_out(group, login).to_string())
 }
 
 fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {

@@ -70,6 +70,8 @@ pub enum TableRecord {
     Roster(RosterRecord),
     /// The id and the first token of each ancestor, and whether it was named; then `true` for a drill.
     Lineage(Vec<(u32, u64, bool)>, bool),
+    /// The expiry and the id of each ended console login of a group, in ascending order.
+    Logouts(Vec<(u64, [u8; 12])>),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -13,6 +13,7 @@ mod holders;
 mod idempotency;
 mod licences;
 mod limits;
+mod logouts;
 mod members;
 mod multi_key;
 mod sessions;
@@ -27,6 +28,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::lock_event::LockEvent;
+use evermind_lock::logout::LoginGroup;
 use evermind_lock::member::Member;
 use evermind_lock::names::{Holder, IdentityId, Resource};
 use evermind_lock::outcome::{Decision, Event, Outcome, Refusal, RevokeReason};
@@ -152,6 +154,8 @@ pub struct Model {
     waiters_of: BTreeMap<IdentityId, usize>,
     members: BTreeMap<NodeId, Member>,
     roster: RosterRecord,
+    /// The expiry and the id of each ended console login.
+    logouts: BTreeMap<LoginGroup, BTreeSet<(u64, [u8; 12])>>,
     /// The cluster time before which nothing new is granted.
     hold_off_until_ms: u64,
     sessions: BTreeMap<SessionId, SessionRecord>,
@@ -308,6 +312,7 @@ impl Model {
                 Outcome::Done
             }
             (Action::RewindDate(wall_ms), _) => self.rewind_date(wall_ms),
+            (Action::LogOut(group, login), _) => self.log_out(group, login),
             (Action::RaiseLevel(level), _) => self.raise_level(level),
             (Action::AddApiKey { hash, identity }, _) => self.add_configured_key(hash, identity),
             (Action::CreateLicence(create), _) => self.create_licence(create),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use data_encoding::BASE64URL_NOPAD;
+use evermind_lock::limits::LOGOUTS_PER_GROUP_MAX;
 
-use super::log_outs::LOG_OUTS_MAX;
 use super::*;
 use crate::limits::SECRET_BYTES_MAX;
 
@@ -19,12 +19,12 @@ fn node(secrets: &[&str], cluster: [u8; 16]) -> Browsers {
         [only] => Some(Secret::new(only.as_bytes())),
         [first, second, ..] => Some(Secret::new(first.as_bytes()).or(second.as_bytes())),
     };
-    Browsers::new(secret.as_ref(), &cluster, || 0)
+    Browsers::new(secret.as_ref(), &cluster, || 0, |_| false)
 }
 
 fn log_in(node: &Browsers, identity: Option<&str>) -> String {
     let who = (&HeaderValue::from_static(KEY), identity);
-    node.log_in(who, &HeaderMap::new(), true).unwrap()
+    node.log_in(who, true).unwrap()
 }
 
 fn request(cookie: &str) -> HeaderMap {
@@ -47,11 +47,7 @@ fn refusal(node: &Browsers, cookie: &str) -> Option<NotLoggedIn> {
 #[test]
 fn a_cookie_stands_for_a_key_until_the_log_out() {
     let node = node(&["secret"], CLUSTER);
-    let before = log_in(&node, Some("acme"));
-    let who = (&HeaderValue::from_static(KEY), Some("acme"));
-    let cookie = node.log_in(who, &request(&before), true).unwrap();
-    // One login for each browser.
-    assert_eq!(refusal(&node, &before), Some(NotLoggedIn::LoggedOut));
+    let cookie = log_in(&node, Some("acme"));
     assert!(cookie.starts_with("__Host-"), "{cookie}");
     let attributes = "; HttpOnly; SameSite=Strict; Secure";
     assert!(cookie.ends_with(attributes), "{cookie}");
@@ -70,7 +66,8 @@ fn a_cookie_stands_for_a_key_until_the_log_out() {
     assert!(!headers.contains_key(AUTHORIZATION));
 
     assert_eq!(node.check(browser), Ok(()));
-    let over = node.log_out(&request(&cookie));
+    node.log_out_locally(browser);
+    let over = node.delete_cookie(&request(&cookie));
     assert!(over.contains("=; ") && over.contains("Max-Age=0"), "{over}");
     assert_eq!(node.check(browser), Err(NotLoggedIn::LoggedOut));
     assert_eq!(refusal(&node, &cookie), Some(NotLoggedIn::LoggedOut));
@@ -127,7 +124,7 @@ fn the_longest_key_fits() {
     let node = node(&["secret"], CLUSTER);
     let key = format!("Bearer {}", "k".repeat(SECRET_BYTES_MAX));
     let who = (&key.parse().unwrap(), None);
-    let mut headers = request(&node.log_in(who, &HeaderMap::new(), false).unwrap());
+    let mut headers = request(&node.log_in(who, false).unwrap());
     assert!(node.authorize(&mut headers).unwrap().is_ok());
     assert_eq!(headers[AUTHORIZATION], key);
 }
@@ -136,7 +133,12 @@ fn the_longest_key_fits() {
 fn a_login_expires() {
     let now_ms = Arc::new(AtomicU64::new(1_000));
     let clock = Arc::clone(&now_ms);
-    let node = Browsers::new(None, &CLUSTER, move || clock.load(Ordering::Relaxed));
+    let node = Browsers::new(
+        None,
+        &CLUSTER,
+        move || clock.load(Ordering::Relaxed),
+        |_| false,
+    );
     let cookie = log_in(&node, None);
     now_ms.fetch_add(LOGIN_LIFETIME_MS - 1, Ordering::Relaxed);
     assert_eq!(refusal(&node, &cookie), None);
@@ -145,17 +147,21 @@ fn a_login_expires() {
 }
 
 #[test]
-fn logouts_are_bounded_and_a_tenant_pushes_out_only_its_own() {
-    let node = node(&["secret"], CLUSTER);
+fn a_flood_of_logouts_undoes_none_and_spares_other_tenants() {
+    let now_ms = AtomicU64::new(0);
+    let clock = move || now_ms.fetch_add(1, Ordering::Relaxed);
+    let node = Browsers::new(None, &CLUSTER, clock, |_| false);
+    let bystander = log_in(&node, Some("other"));
     let log_in_and_out = |identity| {
         let cookie = log_in(&node, identity);
-        node.log_out(&request(&cookie));
+        node.log_out_locally(node.login_of(&request(&cookie)).unwrap());
         cookie
     };
     let others = [log_in_and_out(None), log_in_and_out(Some("other"))];
-    let greedy = (0..LOG_OUTS_MAX + 50).map(|_| log_in_and_out(Some("greedy")));
+    let greedy = (0..LOGOUTS_PER_GROUP_MAX + 50).map(|_| log_in_and_out(Some("greedy")));
     let greedy: Vec<_> = greedy.collect();
     let is_refused = |cookie: &&String| refusal(&node, cookie).is_some();
     assert_eq!(others.iter().filter(is_refused).count(), 2);
-    assert_eq!(greedy.iter().filter(is_refused).count(), LOG_OUTS_MAX - 2);
+    assert_eq!(greedy.iter().filter(is_refused).count(), greedy.len());
+    assert_eq!(refusal(&node, &bystander), None);
 }

@@ -235,7 +235,7 @@ impl Backend for Fake {
     }
 
     async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
-        if let Action::BeginAudit(_) | Action::EndAudit { .. } = action {
+        if let Action::BeginAudit(_) | Action::EndAudit { .. } | Action::LogOut(..) = action {
             return Ok(decided(self.apply(action)));
         }
         self.propose(&action);

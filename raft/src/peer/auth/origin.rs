@@ -63,6 +63,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::SetLimit(_)
         | Action::CloseSession(_)
         | Action::EndHoldOff
+        | Action::LogOut(..)
         | Action::Extend(_)
         | Action::Release(_)
         | Action::CreateLicence(_)

@@ -1,4 +1,4 @@
-//! The largest state that the limits of cluster version 2 allow fits a snapshot.
+//! The largest state that the limits of the newest cluster version allow fits a snapshot.
 //!
 //! Records are written as tuples in their stored layout, with the longest texts and the largest
 //! numbers. Each must decode as a record, so a changed layout fails here.
@@ -196,6 +196,10 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
         },
         RecordKey::PinnedLimit(_) => {
             PINNED_LIMITS_MAX * record((14_u8, long()), (15_u8, PERMITS_MAX, N))
+        },
+        RecordKey::Logouts(_) => {
+            let logins = vec![(N, [0_u8; 12]); LOGOUTS_PER_GROUP_MAX];
+            (LICENCES_MAX + 1) * record((18_u8, [0_u8; 8]), (18_u8, logins))
         },
         RecordKey::ReservedNode(_) => MEMBERS_MAX * record((12_u8, N), (12_u8, N)),
         RecordKey::Lineage => {

@@ -227,6 +227,7 @@ impl Model {
         records.extend(audit.chain(reserved).chain(sessions));
         records.extend(members.chain(clients));
         records.extend(self.claim_records());
+        records.extend(self.logout_records());
         records.extend(self.pinned.iter().map(|(resource, (limit, until_ms))| {
             let record = TableRecord::PinnedLimit(*limit, *until_ms);
             (RecordKey::PinnedLimit(resource.clone()), record)

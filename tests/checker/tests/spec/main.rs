@@ -21,7 +21,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use coverage::{Reached, reach, reach_decision};
-use plans::{Planned, crowded, flooded, history, planned, renamed};
+use plans::{Planned, What, crowded, flooded, history, planned, renamed};
 use writer::Writer;
 
 /// The conditions under which a history is applied.
@@ -171,6 +171,16 @@ proptest! {
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
+
+    #[test]
+    fn the_table_agrees_on_logouts(
+        logins in vec((prop_oneof![5 => Just(0), 1 => 0..9_u8], 0..80_u8), 1..150),
+        setup in setup(),
+    ) {
+        let plans = logins.into_iter().map(|(group, hours)| What::LogOut(group, hours));
+        let plans = plans.map(Planned::at_once).collect();
+        compare(&history(plans, Some((0, 3))), setup, &mut Reached::new())?;
+    }
 
     #[test]
     fn the_table_agrees_during_a_backlog(plans in flooded(), setup in setup()) {

@@ -114,6 +114,8 @@ pub(crate) enum What {
     Change(u64, Role, Option<u64>),
     Remove(u64),
     Level(u8),
+    /// The group of a login, and its expiry in hours.
+    LogOut(u8, u8),
     /// Sets the clocks and the date back by this many ms.
     RewindDate(u64),
     /// The beginning of a change, or the outcome of an event.
@@ -301,6 +303,7 @@ fn what() -> impl Strategy<Value = What> {
         2 => (1..9_u64, role(), option::of(1..9_u64)).prop_map(|(node, role, old)| What::Change(node, role, old)),
         1 => (1..9_u64).prop_map(What::Remove),
         1 => (1..4_u8).prop_map(What::Level),
+        1 => (0..3_u8, 0..3_u8).prop_map(|(group, hours)| What::LogOut(group, hours)),
         2 => prop_oneof![0..500_000_u64, 0..6_000_000_000_u64].prop_map(What::RewindDate),
         1 => option::of(0..6_u64).prop_map(What::Audit),
         4 => (0..3_usize, 0..2_usize, 1..6_u64, option::weighted(0.3, 5..10_u64))

@@ -17,6 +17,7 @@ pub mod survivors;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::response::Parts;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
@@ -152,6 +153,20 @@ impl Caller {
     /// Sends a request on a new connection. Returns the status, which is 0 without a response, and
     /// the body.
     async fn send(&self, node: HostId, method: Method, path: &str, body: &Value) -> (u16, Bytes) {
+        let response = self.exchange(node, method, path, body).await;
+        response
+            .map(|(head, body)| (head.status.as_u16(), body))
+            .unwrap_or_default()
+    }
+
+    /// Sends a request on a new connection, and returns the head and the body of its response.
+    async fn exchange(
+        &self,
+        node: HostId,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Option<(Parts, Bytes)> {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
@@ -167,9 +182,9 @@ impl Caller {
         let mut exchange = Exchange::new(&self.clients, 0);
         let answered = timeout(PATIENCE, async {
             let response = exchange.send(node, request).await?;
-            let status = response.status().as_u16();
-            Some((status, response.collect().await.ok()?.to_bytes()))
+            let (head, body) = response.into_parts();
+            Some((head, body.collect().await.ok()?.to_bytes()))
         });
-        answered.await.ok().flatten().unwrap_or_default()
+        answered.await.ok().flatten()
     }
 }

@@ -7,6 +7,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
+use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, Role};
 use evermind_lock::names::{AuditText, KeyName, LicenceName, NodeName, Owner, Reason};
 use evermind_lock::table::LockTable;
@@ -312,6 +313,13 @@ impl Writer {
                 self.wall_ms -= back_ms;
                 Action::RewindDate(self.wall_ms)
             }
+            What::LogOut(group, hours) => Action::LogOut(
+                LoginGroup([group; 8]),
+                Login {
+                    expires_ms: u64::from(hours) * 3_600_000,
+                    id: [0; 12],
+                },
+            ),
             What::Level(level) => Action::RaiseLevel(level),
             What::Audit(event) => self.audit(event),
         }

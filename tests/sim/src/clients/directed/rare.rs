@@ -83,6 +83,22 @@ pub async fn refusals(clients: Clients) {
     sessions(&caller).await;
     api_keys(&caller, &licence_key).await;
     quota(&clients).await;
+    logout(&caller).await;
+}
+
+/// Logs in to the console, and out at any node.
+async fn logout(c: &Caller) {
+    const PATH: &str = "/console/session";
+    let browser = c.with_header("x-evermind-console", "1");
+    let node = c.clients.any_node(&c.rng);
+    let body = json!({"secret": c.secret});
+    let login = browser.exchange(node, Method::POST, PATH, &body).await;
+    let (head, _) = login.expect("a healthy cluster responds");
+    let cookie = head.headers["set-cookie"]
+        .to_str()
+        .expect("a cookie is text");
+    let (cookie, _) = cookie.split_once(';').expect("a cookie has attributes");
+    expect("", browser.with_header("cookie", cookie).delete(PATH).await);
 }
 
 /// Leaves the lock `held` held.
