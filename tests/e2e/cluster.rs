@@ -3,9 +3,10 @@
 mod accidents;
 mod backup;
 mod bootstrap;
-mod certificates;
+pub(crate) mod certificates;
 mod crash;
 mod damaged_snapshot;
+mod deprecated_flags;
 mod failover;
 mod followers;
 mod init;

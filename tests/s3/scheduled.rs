@@ -27,7 +27,7 @@ fn start(s3: &S3, variables: &[(&str, &str)]) -> TestCluster {
         command.envs(variables.iter().copied());
         cluster.node(id).start_as(command);
     }
-    cluster.await_ready();
+    cluster.bootstrap();
     cluster
 }
 

@@ -4,8 +4,9 @@ use std::ffi::OsString;
 use std::fs;
 use std::process::Command;
 
+use evermind_harness::cluster::deprecated::deprecated_arguments;
 use evermind_harness::cluster::held_lock::HeldLock;
-use evermind_harness::cluster::{NODES, Secrets, Serve, serve_arguments};
+use evermind_harness::cluster::{NODES, Secrets, Serve, remove_flag};
 use evermind_harness::process::{NodeProcess, evermind, stripped};
 use evermind_harness::{TestCluster, until};
 
@@ -106,8 +107,8 @@ fn node(cluster: &TestCluster, id: u64, arguments: Vec<OsString>) -> NodeProcess
 }
 
 fn old_arguments(cluster: &TestCluster, id: u64, has_tls: bool) -> Vec<OsString> {
-    let members = NODES.map(|id| format!("{id}={}", cluster.peer_address(id)));
-    let mut arguments = serve_arguments(&Serve {
+    let members = NODES.map(|id| cluster.peer_address(id).to_string());
+    let mut arguments = deprecated_arguments(&Serve {
         id,
         data_dir: &cluster.node(id).data_dir,
         http: cluster.node(id).http,
@@ -116,7 +117,7 @@ fn old_arguments(cluster: &TestCluster, id: u64, has_tls: bool) -> Vec<OsString>
         dir: cluster.dir(),
     });
     if has_tls {
-        remove(&mut arguments, "--advertise-http");
+        remove_flag(&mut arguments, "--advertise-http");
         for (flag, file) in [
             ("--tls-cert", format!("node-{id}.crt")),
             ("--tls-key", format!("node-{id}.key")),
@@ -133,13 +134,8 @@ fn old_arguments(cluster: &TestCluster, id: u64, has_tls: bool) -> Vec<OsString>
 fn with_seeds(old: &[OsString], seeds: &str) -> Vec<OsString> {
     let mut arguments = old.to_vec();
     arguments.retain(|argument| argument != "--found");
-    remove(&mut arguments, "--node-id");
-    remove(&mut arguments, "--initial-cluster");
+    remove_flag(&mut arguments, "--node-id");
+    remove_flag(&mut arguments, "--initial-cluster");
     arguments.extend(["--seeds".into(), seeds.into()]);
     arguments
-}
-
-fn remove(arguments: &mut Vec<OsString>, flag: &str) {
-    let at = arguments.iter().position(|word| word == flag).unwrap();
-    arguments.drain(at..at + 2);
 }

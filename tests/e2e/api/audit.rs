@@ -48,13 +48,16 @@ fn the_audit_log_names_the_operator_and_survives_the_node() {
         command.env("EVERMIND_AUDIT_LOG", file);
         cluster.node(id).start_as(command);
     }
-    cluster.await_ready();
+    cluster.bootstrap();
 
     let alice = format!("alice {}", cluster.admin_token);
     let create = ["licences", "create", "--name", "payroll", "--limit", "100"];
     let created = run(operator(&cluster, &alice, &create), SOON);
     assert!(created.status.success(), "{created:?}");
-    let expected = vec![json!(["alice", "create-licence", "done lic_2"])];
+    let expected = vec![
+        json!(["alice", "add-api-key", "done"]),
+        json!(["alice", "create-licence", "done lic_2"]),
+    ];
     assert_eq!(events(&cluster), expected);
     let wrong = "0123456789abcdef0123456789abcdef";
     let refused = run(operator(&cluster, wrong, &["audit"]), SOON);
@@ -68,22 +71,22 @@ fn the_audit_log_names_the_operator_and_survives_the_node() {
     );
     assert!(revoked.status.success(), "{revoked:?}");
     assert_eq!(
-        events(&cluster)[1..],
+        events(&cluster)[2..],
         [json!(["bob", "revoke-licence", "done"])]
     );
     let files = NODES.map(|id| cluster.dir().join(format!("audit-{id}.jsonl")));
     let lines = files.map(|file| fs::read_to_string(file).unwrap().lines().count());
-    assert_eq!(lines.iter().sum::<usize>(), 4, "{lines:?}");
+    assert_eq!(lines.iter().sum::<usize>(), 6, "{lines:?}");
 }
 
 #[test]
 fn a_node_joins_under_the_id_that_its_token_has_kept_and_is_listed() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_deprecated(&[]);
     let leader = cluster.leader();
     // Reserves an id for a node that never joins.
     let unused = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({}));
     assert_eq!(unused.json()["node"], 4, "{unused}");
-    cluster.join(4, leader);
+    cluster.join_with_token(4, leader);
     let expected = [
         json!(["admin", "create-join-token", "done node 4"]),
         json!(["admin", "create-join-token", "done node 5"]),

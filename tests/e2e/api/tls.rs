@@ -9,21 +9,39 @@ use evermind_client::{AcquireRequest, Client};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
+use crate::cluster::certificates::{issue, own_ca};
 use crate::harness::cluster::NODES;
 use crate::harness::command::run;
 use crate::harness::history::History;
+use crate::harness::http::Connection;
 use crate::harness::load::{Load, under_load};
 use crate::harness::process::evermind;
 use crate::harness::relay::Relay;
-use crate::harness::{TestCluster, until};
+use crate::harness::{TestCluster, tls, until};
 
 const SOON: Duration = Duration::from_secs(20);
-/// The first bytes of each greeting between nodes. Part of their names in certificates too.
+/// The first bytes of each greeting between nodes.
 const MAGIC: &[u8] = b"evermind";
 
-/// Runs `evermind tls` in a directory of the cluster: `init` for a new CA, `sign` for an existing
-/// one.
-fn make_certificates(cluster: &TestCluster, word: &str, dir: &str, nodes: &[u64]) -> PathBuf {
+/// Writes a new CA, and a certificate for the name of each node, to a directory of the cluster.
+fn make_certificates(cluster: &TestCluster, name: &str) -> PathBuf {
+    let dir = cluster.dir().join(name);
+    fs::create_dir(&dir).unwrap();
+    let ca = own_ca(name);
+    fs::write(dir.join("ca.crt"), ca.pem()).unwrap();
+    for id in NODES {
+        issue(
+            cluster,
+            &ca,
+            &format!("{name}/node-{id}"),
+            &cluster.name(id),
+        );
+    }
+    dir
+}
+
+/// Runs the deprecated `evermind tls init` or `evermind tls sign` in a directory of the cluster.
+fn with_node_ids(cluster: &TestCluster, word: &str, dir: &str, nodes: &[u64]) -> PathBuf {
     let dir = cluster.dir().join(dir);
     let mut command = evermind();
     command.args(["tls", word, "--dir"]).arg(&dir);
@@ -44,7 +62,7 @@ fn with_tls(cluster: &TestCluster, id: u64, allows_plain_peers: bool) -> Command
         .env("EVERMIND_TLS_KEY", live.join(format!("node-{id}.key")))
         .env("EVERMIND_TLS_CA", live.join("ca.crt"))
         .env("EVERMIND_INSECURE_PEERS", allows_plain_peers.to_string())
-        // The clients of the test harness do not use TLS.
+        // The clients of the test harness use plain HTTP here.
         .env("EVERMIND_INSECURE_HTTP", "true");
     command
 }
@@ -56,7 +74,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 /// Captures the traffic between the nodes while locks are used.
 fn overheard(is_secure: bool) -> (Vec<u8>, TestCluster) {
     let cluster = TestCluster::prepare();
-    make_certificates(&cluster, "init", "live", &NODES);
+    make_certificates(&cluster, "live");
     let mut relays = Vec::new();
     for (id, spare) in NODES.into_iter().zip(0..) {
         let inner = format!("127.0.0.1:{}", cluster.spare_port(spare));
@@ -71,7 +89,7 @@ fn overheard(is_secure: bool) -> (Vec<u8>, TestCluster) {
         // The flag would override the variable.
         cluster.node(id).start_without("--peer-listen", command);
     }
-    cluster.await_ready();
+    cluster.bootstrap();
     for id in NODES {
         cluster
             .client(id)
@@ -101,9 +119,28 @@ fn the_network_between_nodes_sees_neither_locks_nor_frames() {
 }
 
 #[test]
+fn clients_fail_over_with_tls_and_refuse_another_ca() {
+    let cluster = TestCluster::start_named();
+    let other = tls::trust(cluster.addresses(), &own_ca("other").pem());
+    let refused = Connection::open(cluster.node(1).http).unwrap_err();
+    assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
+    drop(other);
+
+    let _trust = tls::trust(cluster.addresses(), &cluster.succeeds("context ca").stdout);
+    let history = History::default();
+    let ((), report) = under_load(&cluster, 3, &history, |load| {
+        load.await_cycles(20);
+        cluster.kill(cluster.leader());
+        load.await_cycles(20);
+    });
+    assert!(report.failures.is_empty(), "{:#?}", report.failures);
+    history.assert_safe();
+}
+
+#[test]
 fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
-    let cluster = TestCluster::prepare();
-    let tls = make_certificates(&cluster, "init", "live", &NODES);
+    let cluster = TestCluster::prepare_deprecated(&[]);
+    let tls = with_node_ids(&cluster, "init", "live", &NODES);
     for id in NODES {
         cluster.node(id).start_as(with_tls(&cluster, id, false));
     }
@@ -118,7 +155,7 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     assert!(grant.value.fencing_token > 0);
 
     // Two nodes share a token, and the one with the certificate for the later id starts first.
-    make_certificates(&cluster, "sign", "live", &[4, 5]);
+    with_node_ids(&cluster, "sign", "live", &[4, 5]);
     let leader = cluster.leader();
     let token = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({"uses": 2}));
     let (member, token) = (
@@ -142,8 +179,8 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
 #[test]
 fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
     let cluster = TestCluster::prepare();
-    let tls = make_certificates(&cluster, "init", "live", &NODES);
-    let other = make_certificates(&cluster, "init", "other", &[1]);
+    let tls = make_certificates(&cluster, "live");
+    let other = make_certificates(&cluster, "other");
     for id in NODES {
         let mut command = with_tls(&cluster, id, false);
         if id == 3 {
@@ -156,6 +193,7 @@ fn the_health_check_of_the_image_passes_at_a_node_with_tls() {
             cluster.node(id).start_as(command);
         }
     }
+    cluster.bootstrap_as(evermind(), &NODES);
     let check = |ca: Option<&PathBuf>| {
         let port = cluster.node(3).http.port();
         let mut command = evermind();
@@ -207,8 +245,8 @@ fn restart_each(cluster: &TestCluster, load: &Load, command: impl Fn(u64) -> Com
 #[test]
 fn a_running_cluster_changes_to_tls_then_its_ca_and_its_secret() {
     let cluster = TestCluster::start();
-    let old = make_certificates(&cluster, "init", "live", &NODES);
-    let new = make_certificates(&cluster, "init", "next", &NODES);
+    let old = make_certificates(&cluster, "live");
+    let new = make_certificates(&cluster, "next");
     let secret = cluster.dir().join("cluster-secret");
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {

@@ -159,12 +159,11 @@ fn a_replacement_is_reported_only_while_it_runs() {
 fn one_empty_disk_is_a_warning_with_the_address_and_the_reason() {
     let cluster = TestCluster::start();
     cluster.await_members_recorded();
-    // Node 1 has --found, and would try to start a cluster.
-    let wiped = cluster.followers().into_iter().max().expect("a follower");
+    let wiped = cluster.followers()[0];
     let node = cluster.node(wiped);
-    cluster.kill(wiped);
-    std::fs::remove_dir_all(&node.data_dir).unwrap();
-    node.start();
+    node.wipe();
+    // With the right seeds, the node would join again at once.
+    node.start_with("--seeds", &cluster.peer_address(wiped).to_string());
     let ended = until("the node waits", Duration::from_mins(1), || {
         let detail = cluster.client(wiped).try_send(&Request::get("/v1/cluster"));
         let detail = detail.ok()?.json()["detail"].as_str()?.to_owned();

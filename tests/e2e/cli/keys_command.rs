@@ -321,13 +321,7 @@ fn a_node_does_not_start_with_a_weak_admin_token() {
     let file = dir.path().join("token");
     fs::write(&file, "admin\n").unwrap();
     let mut command = evermind();
-    command.args([
-        "serve",
-        "--node-id",
-        "1",
-        "--initial-cluster",
-        "1=127.0.0.1:1",
-    ]);
+    command.args(["serve", "--seeds", "127.0.0.1:1"]);
     command.arg("--data-dir").arg(dir.path().join("data"));
     command.arg("--admin-token-file").arg(&file);
     let ended = run(command, ENDS_WITHIN);

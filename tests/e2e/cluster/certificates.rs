@@ -118,7 +118,7 @@ fn the_ca_and_the_secret_are_rotated_under_load_and_the_old_file_is_refused() {
 }
 
 /// A CA of the operator, such as cert-manager's.
-fn own_ca(subject: &str) -> CertifiedIssuer<'static, KeyPair> {
+pub(crate) fn own_ca(subject: &str) -> CertifiedIssuer<'static, KeyPair> {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, subject);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -126,7 +126,12 @@ fn own_ca(subject: &str) -> CertifiedIssuer<'static, KeyPair> {
 }
 
 /// Writes `FILE.crt` and `FILE.key`, which are valid for nothing but `name`.
-fn issue(cluster: &TestCluster, ca: &CertifiedIssuer<'_, KeyPair>, file: &str, name: &str) {
+pub(crate) fn issue(
+    cluster: &TestCluster,
+    ca: &CertifiedIssuer<'_, KeyPair>,
+    file: &str,
+    name: &str,
+) {
     let (params, key) = (
         CertificateParams::new([name.to_owned()]),
         KeyPair::generate().unwrap(),

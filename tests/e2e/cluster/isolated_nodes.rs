@@ -47,19 +47,6 @@ fn a_node_that_the_leader_cannot_reach_is_not_ready() {
     assert_eq!(cluster.client(deaf).acquire(&body).status, 200);
 }
 
-#[test]
-fn a_cluster_is_bootstrapped_when_every_node_has_agreed() {
-    let cluster = TestCluster::prepare();
-    let list = [1, 2, 3].map(|id| format!("{id}={}", cluster.peer_address(id)));
-    cluster.node(1).start();
-    cluster.node(3).start();
-    assert!(cluster.log_says(1, "waiting for an initial member node=2", SOON));
-    // Nodes may address each other by different names.
-    let spelled = list.join(",").replacen("127.0.0.1", "localhost", 1);
-    cluster.node(2).start_with("--initial-cluster", &spelled);
-    cluster.await_ready();
-}
-
 /// The cluster considers a suspended node dead and drops its waiters 3 s later, although their
 /// connections stay open.
 #[test]

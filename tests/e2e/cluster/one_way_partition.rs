@@ -19,7 +19,7 @@ fn start() -> (TestCluster, Relay) {
         cluster.node(id).start_with("--leader-preference", "50");
     }
     cluster.node(BEHIND).start_with("--peer-listen", &inner);
-    cluster.await_ready();
+    cluster.bootstrap();
     // The node that bootstraps the cluster is its first leader.
     assert_ne!(cluster.leader(), BEHIND);
     (cluster, relay)

@@ -19,7 +19,7 @@ fn the_preferred_leader_leads_again_soon_after_its_restart() {
     start_preferred();
     cluster.node(2).start();
     cluster.node(3).start();
-    cluster.await_ready();
+    cluster.bootstrap();
     assert_eq!(cluster.leader(), 1);
 
     let history = History::default();
@@ -49,7 +49,7 @@ fn nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
         Relay::slow(cluster.peer_address(id), inner.parse().unwrap(), each_way);
         cluster.node(id).start_with("--peer-listen", &inner);
     }
-    cluster.await_ready();
+    cluster.bootstrap();
     let leader = cluster.leader();
     let status = cluster.status(leader).unwrap();
     assert_eq!(status["timing"], "wan");

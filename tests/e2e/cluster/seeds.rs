@@ -164,7 +164,7 @@ fn an_old_node_stops_for_good_after_a_recovery_and_joins_once_it_is_empty() {
 
 #[test]
 fn a_node_with_the_old_flags_needs_the_right_address_and_later_no_token() {
-    let cluster = TestCluster::prepare();
+    let cluster = TestCluster::prepare_deprecated(&[]);
     let first = cluster.peer_address(1).to_string();
     cluster
         .node(1)

@@ -1,14 +1,18 @@
 //! A cluster of three `evermind serve` processes, which are killed when the test ends.
+//!
+//! A cluster forms as an operator's does: the nodes have names and seeds, and wait for
+//! `evermind cluster bootstrap`. Only [`TestCluster::start_named`] adds TLS, which costs CPU time.
 
+mod arguments;
+pub mod deprecated;
 pub mod held_lock;
 mod members;
 mod named;
+mod operator;
 
 use std::ffi::OsString;
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
@@ -17,6 +21,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub use self::arguments::{Secrets, Serve, remove_flag, serve_arguments};
 use super::client::Client;
 use super::http::{Answer, Connection, Request};
 use super::ports::Ports;
@@ -60,11 +65,21 @@ impl TestCluster {
     /// Starts three nodes with additional arguments, and waits until they are ready.
     pub fn start_with(more: &[&str]) -> Self {
         let cluster = Self::prepare_with(more);
-        cluster.start_all();
+        cluster.start_and_bootstrap();
         cluster
     }
 
-    /// Starts the three stopped nodes, and waits until they are ready.
+    /// Starts a cluster whose only member is node 1, and waits until it is ready.
+    pub fn start_alone() -> Self {
+        let cluster = Self::prepare();
+        let seed = cluster.peer_address(1).to_string();
+        cluster.node(1).start_with("--seeds", &seed);
+        cluster.bootstrap_as(evermind(), &[1]);
+        cluster.await_ready();
+        cluster
+    }
+
+    /// Starts the three stopped nodes of an existing cluster, and waits until they are ready.
     pub fn start_all(&self) {
         for id in NODES {
             self.node(id).start();
@@ -87,13 +102,17 @@ impl TestCluster {
         command
     }
 
-    /// Prepares three nodes without starting them.
+    /// Prepares three nodes without starting them. Start them, then call [`Self::bootstrap`].
     pub fn prepare() -> Self {
         Self::prepare_with(&[])
     }
 
     /// Prepares three nodes with additional arguments.
     pub fn prepare_with(more: &[&str]) -> Self {
+        Self::prepare_by(serve_arguments, more)
+    }
+
+    fn prepare_by(arguments_of: fn(&Serve<'_>) -> Vec<OsString>, more: &[&str]) -> Self {
         let dir = tempfile::Builder::new()
             .prefix("evermind-test-")
             .tempdir()
@@ -103,17 +122,14 @@ impl TestCluster {
             api_key,
             admin_token,
         } = Secrets::write(dir.path());
-        let members: Vec<String> = NODES
-            .iter()
-            .map(|id| format!("{id}={}", peer_address(&ports, *id)))
-            .collect();
+        let members = NODES.map(|id| peer_address(&ports, id).to_string());
         let nodes = NODES.into_iter().chain(SPARES);
         let nodes = nodes
             .map(|id| {
                 let data_dir = dir.path().join(format!("node-{id}"));
                 let log = dir.path().join(format!("node-{id}.log"));
                 let http = http_address(&ports, id);
-                let mut arguments = serve_arguments(&Serve {
+                let mut arguments = arguments_of(&Serve {
                     id,
                     data_dir: &data_dir,
                     http,
@@ -157,6 +173,14 @@ impl TestCluster {
     /// A port of the reserved block that no node uses.
     pub fn spare_port(&self, which: u16) -> u16 {
         self.ports.port(6 + which)
+    }
+
+    /// The name of the node on a machine: `n1` to `n5`, or its IP address with `evermind init`.
+    pub fn name(&self, machine: u64) -> String {
+        if self.is_named {
+            return self.node(machine).http.ip().to_string();
+        }
+        arguments::node_name(machine)
     }
 
     /// The peer address of node `id`.
@@ -363,75 +387,6 @@ impl Drop for TestCluster {
     }
 }
 
-/// The credentials of a test cluster.
-#[derive(Debug)]
-pub struct Secrets {
-    pub api_key: String,
-    pub admin_token: String,
-}
-
-impl Secrets {
-    /// Creates the credentials and a cluster secret, and writes the files that [`serve_arguments`]
-    /// names.
-    pub fn write(dir: &Path) -> Self {
-        let api_key = format!("evk_{}", random_hex());
-        let admin_token = random_hex();
-        for (name, secret) in [
-            ("api-key", api_key.as_str()),
-            ("admin-token", &admin_token),
-            ("cluster-secret", "a secret of this test cluster only"),
-        ] {
-            let path = dir.join(name);
-            fs::write(&path, format!("{secret}\n")).unwrap();
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-        }
-        Self {
-            api_key,
-            admin_token,
-        }
-    }
-}
-
-/// The addresses and directories of a node.
-#[derive(Debug)]
-pub struct Serve<'a> {
-    pub id: u64,
-    pub data_dir: &'a Path,
-    pub http: SocketAddr,
-    pub peer: SocketAddr,
-    /// The value of `--initial-cluster`.
-    pub members: &'a str,
-    /// The directory with the credentials.
-    pub dir: &'a Path,
-}
-
-/// Builds the `evermind serve` arguments for a node.
-pub fn serve_arguments(serve: &Serve<'_>) -> Vec<OsString> {
-    let path = |p: PathBuf| p.into_os_string();
-    let mut arguments: Vec<OsString> = vec!["serve".into()];
-    for (flag, value) in [
-        ("--node-id", serve.id.to_string().into()),
-        ("--data-dir", serve.data_dir.into()),
-        ("--listen", serve.http.to_string().into()),
-        ("--advertise-http", format!("http://{}", serve.http).into()),
-        ("--peer-listen", serve.peer.to_string().into()),
-        ("--advertise-peer", serve.peer.to_string().into()),
-        ("--initial-cluster", serve.members.into()),
-        (
-            "--cluster-secret-file",
-            path(serve.dir.join("cluster-secret")),
-        ),
-        ("--bootstrap-api-key-file", path(serve.dir.join("api-key"))),
-        ("--admin-token-file", path(serve.dir.join("admin-token"))),
-    ] {
-        arguments.extend([flag.into(), value]);
-    }
-    if serve.id == 1 {
-        arguments.push("--found".into());
-    }
-    arguments
-}
-
 /// The port for clients is at offset 0 to 2, and at 15 and 16 for the spare nodes.
 fn http_address(ports: &Ports, id: u64) -> SocketAddr {
     let id = u16::try_from(id).expect("1 to 5");
@@ -444,11 +399,4 @@ fn peer_address(ports: &Ports, id: u64) -> SocketAddr {
     let id = u16::try_from(id).expect("1 to 5");
     let offset = if id > 3 { id + 13 } else { id + 2 };
     (Ipv4Addr::LOCALHOST, ports.port(offset)).into()
-}
-
-fn random_hex() -> String {
-    let mut bits = [0; 32];
-    getrandom::fill(&mut bits).expect("the system has randomness");
-    bits.iter()
-        .fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }

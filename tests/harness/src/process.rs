@@ -72,37 +72,6 @@ impl NodeProcess {
         self.spawn(evermind(), &arguments);
     }
 
-    /// Starts the process as a new node that joins the cluster of `member`.
-    pub fn start_joining(&self, member: &str, token: &str) {
-        self.start_joining_as(evermind(), member, token);
-    }
-
-    /// Like [`Self::start_joining`], but appends the node's arguments to `command`.
-    pub fn start_joining_as(&self, command: Command, member: &str, token: &str) {
-        let mut arguments = self.arguments.clone();
-        arguments.retain(|argument| argument != "--found");
-        // A flag would override the variable.
-        if command
-            .get_envs()
-            .any(|(name, value)| name == "EVERMIND_ADVERTISE_PEER" && value.is_some())
-            && let Some(at) = arguments
-                .iter()
-                .position(|argument| argument == "--advertise-peer")
-        {
-            arguments.drain(at..at + 2);
-        }
-        for (flag, instead, value) in [
-            ("--node-id", "--join", member),
-            ("--initial-cluster", "--join-token", token),
-        ] {
-            let at = arguments.iter().position(|argument| argument == flag);
-            let at = at.expect("a flag of every node");
-            arguments[at] = instead.into();
-            arguments[at + 1] = value.into();
-        }
-        self.spawn(command, &arguments);
-    }
-
     /// Starts the process by appending the node's arguments to `command`.
     pub fn start_as(&self, command: Command) {
         self.spawn(command, &self.arguments);
@@ -117,7 +86,7 @@ impl NodeProcess {
         self.spawn(command, &arguments);
     }
 
-    fn spawn(&self, mut command: Command, arguments: &[OsString]) {
+    pub(crate) fn spawn(&self, mut command: Command, arguments: &[OsString]) {
         let mut child = self.child.lock().unwrap();
         assert!(child.is_none(), "node {} is already running", self.id);
         let log = open_log(&self.log);

@@ -58,10 +58,7 @@ fn replace_in_sequence() {
 }
 
 fn change_under_load() {
-    let cluster = TestCluster::prepare();
-    let alone = format!("1={}", cluster.peer_address(1));
-    cluster.node(1).start_with("--initial-cluster", &alone);
-    cluster.await_ready();
+    let cluster = TestCluster::start_alone();
     let history = History::default();
     let ((), report) = under_load(&cluster, CLIENTS, &history, |load| {
         // The node id of each process.

@@ -1,38 +1,38 @@
 //! Joins nodes to a cluster, and changes its members.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
 
 use super::TestCluster;
 use crate::http::Request;
-use crate::process::evermind;
 use crate::until::until;
 
 /// A new node votes after it has kept up for 10 s. A member can be replaced after 30 s of silence.
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 
 impl TestCluster {
-    /// Starts a stopped node on an empty data directory, and joins it via the member `through`.
+    /// Admits the name of a stopped node via the member `through`, starts the node on an empty data
+    /// directory, and waits until it has an id. The node votes later.
     #[track_caller]
     pub fn join(&self, id: u64, through: u64) {
-        self.join_as(evermind(), id, through);
+        self.join_as("voter", id, through);
     }
 
-    /// Like [`Self::join`], but appends the node's arguments to `command`.
+    /// Like [`Self::join`], with the role `voter` or `learner`.
     #[track_caller]
-    pub fn join_as(&self, command: Command, id: u64, through: u64) {
-        let data_dir = &self.node(id).data_dir;
-        if data_dir.exists() {
-            std::fs::remove_dir_all(data_dir).unwrap();
+    pub fn join_as(&self, role: &str, id: u64, through: u64) {
+        let node = self.node(id);
+        if node.data_dir.exists() {
+            node.wipe();
         }
-        let token = self.admin(through, "POST", "/admin/cluster/tokens", &json!({}));
-        assert_eq!(token.status, 200, "{token}");
-        let address = self.peer_address(through).to_string();
-        let token = token.text("token");
-        self.node(id).start_joining_as(command, &address, &token);
+        let path = format!("/admin/cluster/names/{}", self.name(id));
+        let admit = Request::json_by("PUT", path, &json!({ "role": role }));
+        let answer = self.client(through).send(&admit.bearer(&self.admin_token));
+        assert_eq!(answer.status, 204, "{answer}");
+        node.start();
+        until("the node has joined", SETTLED_WITHIN, || self.status(id));
     }
 
     /// Requests a new role for the member with id `node`, via the member `through`.

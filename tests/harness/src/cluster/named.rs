@@ -1,25 +1,24 @@
 //! Clusters that start from the file of `evermind init`, with names and self-issued certificates.
 //!
 //! Each machine has a loopback address of its own, which is also its name, and uses the default
-//! ports. The nodes accept plain HTTP too, because the clients of this harness have no TLS. The
+//! ports. The nodes accept plain HTTP too, which the clients of this harness use by default. The
 //! numbers 1 to 5 identify machines: the cluster may give their nodes other ids.
 
 use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::process::Command;
 use std::thread;
-use std::time::Duration;
 
-use super::{NODES, SPARES, TestCluster, random_hex};
-use crate::command::{Ended, run};
+use super::arguments::random_hex;
+use super::operator::COMMAND_WITHIN;
+use super::{NODES, SPARES, TestCluster};
+use crate::command::run;
 use crate::ports::Ports;
-use crate::process::{NodeProcess, evermind};
+use crate::process::NodeProcess;
 
 const HTTP_PORT: u16 = 7600;
 pub(super) const PEER_PORT: u16 = 7610;
-const COMMAND_WITHIN: Duration = Duration::from_mins(1);
 
 impl TestCluster {
     /// Runs `init`, `serve` on three machines and `cluster bootstrap`, and waits for readiness.
@@ -71,56 +70,8 @@ impl TestCluster {
         cluster
     }
 
-    /// Starts machines 1 to 3, bootstraps their cluster, and waits until they are ready.
-    #[track_caller]
-    pub fn start_and_bootstrap(&self) {
-        for machine in NODES {
-            self.node(machine).start();
-        }
-        self.bootstrap();
-    }
-
-    /// Runs `evermind cluster bootstrap` with [`Self::api_key`] as the first API key, and waits
-    /// until every running node is ready.
-    #[track_caller]
-    pub fn bootstrap(&self) {
-        let mut command = self.operator(&["cluster", "bootstrap"]);
-        command.env("EVERMIND_API_KEY", &self.api_key);
-        let ended = run(command, COMMAND_WITHIN);
-        assert!(ended.status.success(), "{ended:?}");
-        self.await_ready();
-    }
-
-    /// The name of the node on a machine: its IP address.
-    pub fn name(&self, machine: u64) -> String {
-        self.node(machine).http.ip().to_string()
-    }
-
     /// The file that `evermind init` wrote, which all nodes read.
     pub fn node_file(&self) -> PathBuf {
         self.dir().join("node.toml")
-    }
-
-    /// Runs [`Self::operator`] with the words of `line`, for up to 2 min.
-    #[track_caller]
-    pub fn operate(&self, line: &str) -> Ended {
-        let words: Vec<_> = line.split_whitespace().collect();
-        run(self.operator(&words), COMMAND_WITHIN * 2)
-    }
-
-    /// Like [`Self::operate`], and asserts that the command succeeds.
-    #[track_caller]
-    pub fn succeeds(&self, line: &str) -> Ended {
-        let ended = self.operate(line);
-        assert!(ended.status.success(), "{line}: {ended:?}");
-        ended
-    }
-
-    /// Returns an `evermind` command that has only the context that `evermind init` saved.
-    pub fn operator(&self, arguments: &[&str]) -> Command {
-        let mut command = evermind();
-        command.args(arguments);
-        command.env("EVERMIND_CONTEXTS_FILE", self.dir().join("contexts.toml"));
-        command
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use evermind_harness::TestCluster;
 use evermind_harness::cluster::NODES;
+use evermind_harness::command::run;
 use evermind_harness::history::History;
 use evermind_harness::http::Request;
 use evermind_harness::load::under_load;
@@ -44,9 +45,20 @@ fn old() -> Command {
 }
 
 fn old_cluster(arguments: &[&str]) -> TestCluster {
-    let cluster = TestCluster::prepare_with(arguments);
+    // Release 0.1.0 has only the deprecated flags.
+    let mut help = old();
+    help.args(["serve", "--help"]);
+    let has_seeds = run(help, WITHIN).stdout.contains("--seeds");
+    let cluster = if has_seeds {
+        TestCluster::prepare_with(arguments)
+    } else {
+        TestCluster::prepare_deprecated(arguments)
+    };
     for id in NODES {
         cluster.node(id).start_as(old());
+    }
+    if has_seeds {
+        cluster.bootstrap_as(old(), &NODES);
     }
     cluster.await_ready();
     cluster
