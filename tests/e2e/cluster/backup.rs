@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use crate::harness::client::Client;
-use crate::harness::cluster::{NODES, Serve, serve_arguments};
+use crate::harness::cluster::{NODES, Serve, remove_flag, serve_arguments};
 use crate::harness::command::{Ended, Running, run};
 use crate::harness::history::History;
 use crate::harness::http::Request;
@@ -65,16 +65,17 @@ fn restore(file: &Path, data_dir: &Path, more: &str) -> Value {
     succeeds(restore).json()
 }
 
-/// A node that is not a member of the first cluster. `which` selects its ports: 0 to 2.
+/// A node that is not a member of the first cluster. `which` selects its ports: 0 to 2. Its seed
+/// is the restored node, which has the ports 0.
 fn node(cluster: &TestCluster, id: u64, data_dir: &Path, which: u16) -> NodeProcess {
-    let address = |port| {
+    let address = |port| -> std::net::SocketAddr {
         format!("127.0.0.1:{}", cluster.spare_port(port))
             .parse()
             .unwrap()
     };
     let (http, peer) = (address(which), address(which + 3));
-    let members = format!("{id}={peer}");
-    let arguments = serve_arguments(&Serve {
+    let members = address(3).to_string();
+    let mut arguments = serve_arguments(&Serve {
         id,
         data_dir,
         http,
@@ -82,6 +83,10 @@ fn node(cluster: &TestCluster, id: u64, data_dir: &Path, which: u16) -> NodeProc
         members: &members,
         dir: cluster.dir(),
     });
+    if which == 0 {
+        // A recovered directory keeps its name.
+        remove_flag(&mut arguments, "--name");
+    }
     let log = cluster.dir().join(format!("new-node-{id}.log"));
     NodeProcess::new(id, http, data_dir.into(), log, arguments)
 }
@@ -412,10 +417,9 @@ fn one_survivor_of_a_lost_majority_makes_a_new_cluster() {
     // A node of the old cluster gets nothing from the new one, and gives it nothing.
     let stranger = cluster.node(1);
     let peer = format!("127.0.0.1:{}", cluster.spare_port(3));
-    let members = format!("1={},4={peer}", cluster.peer_address(1));
-    stranger.start_with("--initial-cluster", &members);
+    stranger.start_with("--seeds", &peer);
     assert!(
-        cluster.log_says(1, "another cluster", Duration::from_secs(20)),
+        cluster.log_says(1, "is superseded", Duration::from_secs(20)),
         "{}",
         stranger.log_text()
     );
@@ -458,28 +462,11 @@ fn a_restored_node_grows_to_a_cluster_of_three() {
     let first = node(&cluster, 4, &data_dir, 0);
     let client = start(&cluster, &first);
     let url = format!("http://{}", first.http);
-    let token = succeeds(admin(&cluster, "cluster token --uses 2", &url)).stdout;
-    let token_file = cluster.dir().join("join-token");
-    fs::write(&token_file, token).unwrap();
+    succeeds(admin(&cluster, "cluster add n5 n6 --no-wait", &url));
 
     let joiners = [(5, 1), (6, 2)].map(|(id, which)| {
         let data_dir = cluster.dir().join(format!("joined-{id}"));
-        let mut joiner = node(&cluster, id, &data_dir, which);
-        let peer = format!("127.0.0.1:{}", cluster.spare_port(3));
-        for (flag, value) in [
-            ("--initial-cluster", ("--join", peer.into())),
-            (
-                "--node-id",
-                ("--join-token-file", token_file.clone().into_os_string()),
-            ),
-        ] {
-            let arguments = &mut joiner.arguments;
-            let at = arguments
-                .iter()
-                .position(|argument| argument == flag)
-                .unwrap();
-            (arguments[at], arguments[at + 1]) = (value.0.into(), value.1);
-        }
+        let joiner = node(&cluster, id, &data_dir, which);
         joiner.start();
         joiner
     });
