@@ -74,41 +74,41 @@ impl System for Evermind {
     async fn start(setup: &Setup) -> Result<Self> {
         let ports = free_ports(6)?;
         let address = |index: usize| format!("127.0.0.1:{}", ports[index]);
-        let key_file = setup.dir.join("api-key");
-        fs::write(&key_file, API_KEY).context("writing the API key")?;
         let token_file = setup.dir.join("admin-token");
         fs::write(&token_file, ADMIN_TOKEN).context("writing the admin token")?;
-        let members: Vec<String> = (1..=3)
-            .map(|id| format!("{id}={}", address(2 + id)))
-            .collect();
+        let members: Vec<String> = (3..6).map(address).collect();
         let mut servers = Vec::new();
         for id in 1..=3 {
             let name = format!("node-{id}");
             let arguments = [
                 "serve",
-                "--node-id",
-                &id.to_string(),
+                "--name",
+                &name,
                 "--data-dir",
                 &setup.dir.join(&name).display().to_string(),
                 "--listen",
                 &address(id - 1),
                 "--peer-listen",
                 &address(2 + id),
-                "--initial-cluster",
+                "--seeds",
                 &members.join(","),
                 "--admin-token-file",
                 &token_file.display().to_string(),
-                "--bootstrap-api-key-file",
-                &key_file.display().to_string(),
             ]
             .map(str::to_owned);
-            let found = (id == 1).then(|| "--found".to_owned());
-            let arguments: Vec<_> = arguments.into_iter().chain(found).collect();
             let server = Server::start(&setup.dir, &name, &setup.program, &arguments);
             servers.push(server?);
         }
         let addresses: Vec<String> = (0..3).map(address).collect();
         let urls = addresses.iter().map(|address| format!("http://{address}"));
+        let admin = evermind_client::Client::admin(urls.clone(), ADMIN_TOKEN)?;
+        // The requests of `evermind cluster bootstrap`. Both can be repeated.
+        until("the bootstrap", &mut servers, async || {
+            let coordinator = &admin.endpoints()[0];
+            admin.bootstrap(coordinator, &members, None, None).await?;
+            Ok(admin.add_first_key(API_KEY).await?)
+        })
+        .await?;
         let asked = evermind_client::Client::new(urls, API_KEY)?;
         until("Evermind", &mut servers, async || {
             for endpoint in asked.endpoints() {
