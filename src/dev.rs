@@ -1,6 +1,7 @@
 //! `evermind dev`: starts a cluster on this machine.
 
 mod announce;
+mod bootstrap;
 mod demo;
 mod directory;
 mod licence;
@@ -84,7 +85,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut directory = Directory::open(args.data_dir.as_deref())?;
     directory.check_node_count(args.nodes)?;
     if args.tls {
-        directory.use_tls(args.nodes, node::reachable(args.host))?;
+        directory.use_tls()?;
     } else if !args.host.is_loopback() {
         say!("warning: other machines can connect without TLS; --tls enables it");
     }
@@ -129,6 +130,7 @@ async fn run_cluster(
     }
 
     let start = async {
+        bootstrap::if_empty(&nodes, directory, &admin_token).await?;
         ready::wait(&nodes, directory, &api_key, &admin_token).await?;
         licence::valid_key(&nodes, directory, &admin_token).await
     };

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +11,7 @@ use evermind_client::Client;
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
 use evermind_process::say;
-use evermind_server::tls::{Authority, FILES};
+use evermind_server::tls::new_authority;
 use tempfile::TempDir;
 
 use crate::cli::client_error::to_failure;
@@ -124,18 +123,33 @@ impl Directory {
         self.path.join("cluster-secret")
     }
 
-    /// Creates a certificate for each node. First creates the CA, if it does not exist.
-    pub(super) fn use_tls(&mut self, nodes: u16, host: IpAddr) -> Result<(), Failure> {
+    /// Returns the path of the settings with which the nodes issue their own certificates.
+    pub(super) fn tls_config_file(&self) -> PathBuf {
+        self.path.join("tls/node.toml")
+    }
+
+    /// Writes the TLS settings of the nodes. First creates the CA, if it does not exist.
+    pub(super) fn use_tls(&mut self) -> Result<(), Failure> {
         let dir = self.path.join("tls");
-        let authority = if dir.join(FILES[0]).exists() {
-            Authority::open(&dir)?
-        } else {
-            Authority::create(&dir, "dev")?
+        let failed = |error: std::io::Error| {
+            Failure::new(format!("cannot use the CA in {}: {error}", dir.display()))
+                .hint("delete that directory to get a new CA, or use another --data-dir")
         };
-        for node in 1..=nodes {
-            authority.sign(node.into(), &[host.to_string()])?;
+        let ca_file = dir.join("ca.crt");
+        let key_file = dir.join("ca.key");
+        if !ca_file.exists() {
+            let authority = new_authority("dev")?;
+            fs::create_dir_all(&dir).map_err(failed)?;
+            write_secret(&key_file, &authority.key)?;
+            fs::write(&ca_file, &authority.certificate).map_err(failed)?;
         }
-        self.ca_file = Some(dir.join(FILES[0]));
+        let mut settings = toml::Table::new();
+        for (name, file) in [("ca-cert", &ca_file), ("ca-key", &key_file)] {
+            let pem = fs::read_to_string(file).map_err(failed)?;
+            settings.insert(name.to_owned(), pem.into());
+        }
+        write_secret(&self.tls_config_file(), &settings.to_string())?;
+        self.ca_file = Some(ca_file);
         Ok(())
     }
 

@@ -10,6 +10,8 @@ use evermind_api::Origin;
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use evermind_server::RateLimit;
+use evermind_storage::data_dir::DataDir;
+use evermind_storage::disk::RealDisk;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -36,6 +38,8 @@ pub(super) struct Node {
     /// The address for Raft traffic, as `host:port`.
     pub(super) peer: String,
     pub(super) data_dir: PathBuf,
+    /// True if the data directory belonged to no cluster before this start.
+    pub(super) was_empty: bool,
     log: PathBuf,
     /// The node's command line. It depends on no environment variable or working directory.
     pub(super) command: Vec<String>,
@@ -64,22 +68,27 @@ impl Node {
         let listen = ports.clients[usize::from(id - 1)];
         let peer = ports.peers[usize::from(id - 1)].to_string();
         let data_dir = directory.path().join(format!("node-{id}"));
-        let initial_cluster: Vec<String> = (ports.peers.iter().zip(1..))
-            .map(|(peer, id)| format!("{id}={peer}"))
-            .collect();
+        // A name never changes, and release 0.2.0 named each node after its host. The node itself
+        // reports a directory that cannot be read.
+        let name = match DataDir::name_of(&RealDisk, &data_dir) {
+            Ok(Some(stored)) => stored.to_string(),
+            _ => format!("node-{id}"),
+        };
+        let was_empty = matches!(DataDir::cluster_of(&RealDisk, &data_dir), Ok(None));
+        let seeds: Vec<_> = ports.peers.iter().map(ToString::to_string).collect();
         let mut command = vec![
             text(&program)?,
             "serve".to_owned(),
-            "--node-id".to_owned(),
-            id.to_string(),
+            "--name".to_owned(),
+            name,
             "--data-dir".to_owned(),
             text(&data_dir)?,
             "--listen".to_owned(),
             listen.to_string(),
             "--peer-listen".to_owned(),
             peer.clone(),
-            "--initial-cluster".to_owned(),
-            initial_cluster.join(","),
+            "--seeds".to_owned(),
+            seeds.join(","),
             "--bootstrap-api-key-file".to_owned(),
             text(&directory.key_file())?,
             "--admin-token-file".to_owned(),
@@ -88,21 +97,17 @@ impl Node {
             text(&directory.cluster_secret_file())?,
         ];
         let mut scheme = "http";
-        if let Some(ca) = directory.ca_file() {
+        if directory.ca_file().is_some() {
             scheme = "https";
-            let of_node = |end| ca.with_file_name(format!("node-{id}.{end}"));
-            for (flag, file) in [
-                ("--tls-cert", of_node("crt")),
-                ("--tls-key", of_node("key")),
-                ("--tls-ca", ca.to_owned()),
-            ] {
-                command.extend([flag.to_owned(), text(&file)?]);
-            }
+            command.extend(["--config".to_owned(), text(&directory.tls_config_file())?]);
         } else if !listen.ip().is_loopback() {
             command.push("--insecure-http".to_owned());
         }
-        if id == 1 {
-            command.push("--found".to_owned());
+        let address = SocketAddr::new(reachable(listen.ip()), listen.port());
+        let http = format!("{scheme}://{address}");
+        // By default, a node advertises the host of its peer address.
+        if address.ip() != Ipv4Addr::LOCALHOST {
+            command.extend(["--advertise-http".to_owned(), http.clone()]);
         }
         if let Some(limit) = rate_limit {
             command.extend(["--rate-limit".to_owned(), limit.to_string()]);
@@ -111,12 +116,12 @@ impl Node {
             command.extend(["--cors-origin".to_owned(), origin.to_string()]);
         }
         let log = directory.path().join(format!("node-{id}.log"));
-        let address = SocketAddr::new(reachable(listen.ip()), listen.port());
         Ok(Self {
             id,
-            http: format!("{scheme}://{address}"),
+            http,
             peer,
             data_dir,
+            was_empty,
             log,
             command,
         })
@@ -182,7 +187,7 @@ impl NodeExit {
             "{what} before the cluster was ready\n{}",
             log.trim_end()
         ))
-        .hint("if --data-dir was created by another version or with another --port, use a new directory")
+        .hint("if --data-dir was created by another version, use a new directory")
     }
 
     /// Reports that the node exited after the cluster was ready.
@@ -246,7 +251,7 @@ async fn next_request(stop: &mut watch::Receiver<Stop>) -> Stop {
 }
 
 /// Returns the address at which this machine reaches a node that listens on `host`.
-pub(super) fn reachable(host: IpAddr) -> IpAddr {
+fn reachable(host: IpAddr) -> IpAddr {
     match host {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
@@ -285,9 +290,9 @@ mod tests {
         let dir = directory.path().display();
         assert!(line.starts_with('/'), "{line}");
         let flags = format!(
-            " serve --node-id 2 --data-dir {dir}/node-2 --listen 127.0.0.1:7602 \
+            " serve --name node-2 --data-dir {dir}/node-2 --listen 127.0.0.1:7602 \
              --peer-listen 127.0.0.1:7612 \
-             --initial-cluster '1=127.0.0.1:7611,2=127.0.0.1:7612,3=127.0.0.1:7613' \
+             --seeds '127.0.0.1:7611,127.0.0.1:7612,127.0.0.1:7613' \
              --bootstrap-api-key-file {dir}/api-key --admin-token-file {dir}/admin-token \
              --cluster-secret-file {dir}/cluster-secret --rate-limit 100/s --cors-origin '*'"
         );

@@ -15,7 +15,7 @@ use crate::harness::command::{Ended, Running, run};
 use crate::harness::http::Request;
 use crate::harness::ports::Ports;
 use crate::harness::process::{evermind, has_ended};
-use crate::harness::until;
+use crate::harness::{TestCluster, until};
 
 const READY_WITHIN: Duration = Duration::from_secs(40);
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
@@ -377,6 +377,18 @@ fn commands_find_a_running_dev_on_any_port() {
     command("lock show k").failed(2, "no API key given");
 }
 
+/// Release 0.2.0 started its nodes with the deprecated flags, so its members have no names.
+#[test]
+fn a_directory_from_before_seeds_starts_on_other_ports() {
+    let old = TestCluster::start_deprecated(&[]);
+    let token = old.client(1).take("k", "u", 600_000).token();
+    old.kill_all();
+    let ports = Ports::reserve();
+    let dev = Dev::start(&ports, Some(old.dir()));
+    assert_eq!(dev.client(2).get("/v1/locks/k").token(), token);
+    dev.stop();
+}
+
 #[test]
 fn a_single_node_keeps_its_data_on_other_ports_and_another_host() {
     let dir = tempfile::tempdir().unwrap();
@@ -393,5 +405,9 @@ fn a_single_node_keeps_its_data_on_other_ports_and_another_host() {
     let client = second.client(0);
     assert_eq!(client.address.ip().to_string(), "127.0.0.2");
     assert_eq!(client.get("/v1/locks/k").token(), token);
+    until("the node advertises its new URL", READY_WITHIN, || {
+        let status = client.get("/v1/cluster").json();
+        (status["members"][0]["http"] == second.output["endpoints"][0]).then_some(())
+    });
     second.stop();
 }
