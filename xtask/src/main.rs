@@ -48,7 +48,7 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         only: Vec<String>,
     },
-    /// Check the project's rules: dependencies, import cycles, folder sizes and terminology.
+    /// Check the project's rules: dependencies, import cycles, module files and terminology.
     Tidy,
     /// Measure Evermind, alone or compared with other lock services.
     Bench(bench::Bench),
