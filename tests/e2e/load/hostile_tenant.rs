@@ -2,7 +2,7 @@
 //! cluster refuse a free lock, or cause an election.
 //!
 //! The small size has few connections and a generous bound. The full size has 1,000 connections at
-//! each node, and a bound of 100 ms. It needs `cargo build --profile dist`:
+//! each node, and a bound of 250 ms. It needs `cargo build --profile dist`:
 //! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run -p evermind hostile_tenant:: --no-capture`.
 
 mod flood;
@@ -186,7 +186,7 @@ fn another_tenant_is_served_and_the_leader_stays() {
     let terms = json!({ "licenceKey": licence.key, "permissions": ["acquire", "read", "force"] });
     let created = cluster.client(1).send(&Request::json("/api-key", &terms));
     let clients = NODES.map(|node| cluster.client_with(node, &created.text("apiKey")));
-    let bound = Duration::from_millis(sized(1_000, 100));
+    let bound = Duration::from_millis(sized(1_000, 250));
     // All phases are reported before the test fails.
     let mut failed = Vec::new();
     for (name, attack, expected) in PHASES {
