@@ -1,7 +1,8 @@
 //! Memory and disk usage stay bounded under sustained load.
 //!
-//! `EVERMIND_SOAK_SECONDS` sets the duration (default: 20 s). The full limits apply from 1200 s on:
-//! `EVERMIND_SOAK_SECONDS=1200 cargo nextest run --release -p evermind --no-capture soak`
+//! `EVERMIND_SOAK_SECONDS` sets the duration (default: 20 s). The full limits apply from 1200 s on.
+//! `EVERMIND_FULL_SIZE`, which the nightly run sets, makes that the default:
+//! `EVERMIND_FULL_SIZE=1 cargo nextest run --release -p evermind --no-capture soak`
 
 use std::fs;
 use std::path::Path;
@@ -45,9 +46,9 @@ struct Counters {
 
 #[test]
 fn full_load_costs_bounded_memory_and_disk() {
-    let seconds = std::env::var("EVERMIND_SOAK_SECONDS").map_or(SECONDS_DEFAULT, |text| {
-        text.parse().expect("a number of seconds")
-    });
+    let default = std::env::var_os("EVERMIND_FULL_SIZE").map_or(SECONDS_DEFAULT, |_| SECONDS_FULL);
+    let seconds = std::env::var("EVERMIND_SOAK_SECONDS")
+        .map_or(default, |text| text.parse().expect("a number of seconds"));
     let cluster = TestCluster::start();
     let counters = Counters::default();
     let mut samples: Vec<[Sample; 3]> = Vec::new();
