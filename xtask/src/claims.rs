@@ -22,8 +22,8 @@ const PAGES_WITH_RESULTS: [&str; 7] = [
     "docs/internals/verification.md",
 ];
 
-/// The source files that the results depend on.
-const PRODUCT: [&str; 12] = [
+/// The files that the results depend on: the server, every client library, and the dependencies.
+const PRODUCT: &[&str] = &[
     "lock/src",
     "storage/src",
     "raft/src",
@@ -34,12 +34,19 @@ const PRODUCT: [&str; 12] = [
     "protocol/src",
     "client/src",
     "src",
+    "sdk",
+    "Cargo.lock",
+    ":(exclude,glob)sdk/**/*.md",
+    ":(exclude,glob)sdk/**/*_test.go",
+    ":(exclude,glob)sdk/**/conformance/**",
+    ":(exclude,glob)sdk/**/examples/**",
+    ":(exclude,glob)sdk/**/mutants/**",
+    ":(exclude,glob)sdk/**/test/**",
     ":(exclude,glob)**/tests.rs",
     ":(exclude,glob)**/tests/**",
 ];
 
-/// A result must be measured again once more than this many lines have changed: about 15 % of the
-/// product.
+/// A result must be measured again once more than this many lines have changed.
 const CHANGED_MAX: usize = 10_000;
 
 /// One row: the page, what was measured, and the commit.
@@ -92,7 +99,7 @@ fn check(workspace: &Workspace) -> Result<(String, usize)> {
         git(&["merge-base", "--is-ancestor", commit, "HEAD"])
             .with_context(|| format!("{page}, {what}: {commit} is not an ancestor of HEAD"))?;
         let diff = ["diff", "-M", "--unified=0", "--no-color", commit, "--"];
-        let diff = git(&[&diff[..], &PRODUCT].concat())?;
+        let diff = git(&[&diff[..], PRODUCT].concat())?;
         changed.insert(commit.clone(), lines_changed(&diff));
     }
     Ok(table(&claims, &changed))
