@@ -15,10 +15,10 @@ use crate::operator::{STEP_WITHIN, await_healthy, await_replaced, stop, stop_as}
 
 /// Release 0.1.0 has no TLS.
 #[test]
-fn a_cluster_of_the_last_release() {
-    let previous = std::env::var_os("EVERMIND_PREVIOUS");
-    let previous = previous.expect("EVERMIND_PREVIOUS must name the binary of release 0.1.0");
-    adopt_seeds(|| stripped(Command::new(&previous)), false);
+fn a_cluster_of_the_oldest_release() {
+    let oldest = std::env::var_os("EVERMIND_OLDEST");
+    let oldest = oldest.expect("EVERMIND_OLDEST must name the binary of release 0.1.0");
+    adopt_seeds(|| stripped(Command::new(&oldest)), false);
 }
 
 /// The replacement of node 3 keeps the certificate that names the id 3.

@@ -1,11 +1,10 @@
 //! Routine operations under load. Every node always runs the same command.
 
 use std::fs;
-use std::process::Command;
 
 use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::cluster::{NODES, SPARES};
-use evermind_harness::process::{evermind, stripped};
+use evermind_harness::process::{evermind, previous};
 use evermind_harness::{TestCluster, until};
 
 use crate::load::{Load, under_load};
@@ -50,18 +49,18 @@ fn a_wiped_disk() {
     });
 }
 
-/// `EVERMIND_NEXT` may name the binary to upgrade to. By default the binary stays the same.
+/// From the last release, in `EVERMIND_PREVIOUS`, to this build.
 #[test]
 fn a_rolling_upgrade() {
-    let next = std::env::var_os("EVERMIND_NEXT");
-    let binary = || {
-        next.as_ref()
-            .map_or_else(evermind, |path| stripped(Command::new(path)))
-    };
-    let cluster = TestCluster::start_named();
+    let cluster = TestCluster::prepare_named(&[]);
+    for machine in NODES {
+        cluster.node(machine).start_as(previous());
+    }
+    cluster.bootstrap_as(previous(), &NODES);
+    cluster.await_ready();
     seamless(&cluster, &NODES, |_| {
         for machine in NODES {
-            restart(&cluster, cluster.node(machine), binary());
+            restart(&cluster, cluster.node(machine), evermind());
         }
         await_healthy(&cluster, &NODES);
         cluster.succeeds("cluster upgrade");

@@ -59,6 +59,7 @@ const STAGES: &[Stage] = &[
     Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
     Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
+    Stage::new("oldest", Part::Upgrade, Extent::Nightly, &[GIT, TAR], upgrade::oldest),
     Stage::new("scenarios", Part::Upgrade, Extent::Nightly, &[GIT, TAR], upgrade::scenarios),
     Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], packages),
 ];
@@ -176,7 +177,7 @@ mod tests {
         assert!(usual.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
         assert!(!all.contains(&"scenarios"));
-        assert_eq!(all.len() + 2, STAGES.len(), "only two wait for the night");
+        assert_eq!(all.len() + 3, STAGES.len(), "only three wait for the night");
         assert_eq!(quick, ["fmt", "tidy", "tests"]);
     }
 

@@ -200,6 +200,19 @@ pub fn evermind() -> Command {
     stripped(Command::new(&*EVERMIND))
 }
 
+/// A command for the earlier release in `EVERMIND_PREVIOUS`. Panics if the variable is unset, or
+/// names the binary under test or a copy of it: such an upgrade could not fail.
+pub fn previous() -> Command {
+    static PREVIOUS: LazyLock<OsString> = LazyLock::new(|| {
+        let path = std::env::var_os("EVERMIND_PREVIOUS");
+        let path = path.expect("EVERMIND_PREVIOUS must name the earlier binary");
+        let is_same = fs::read(&path).unwrap() == fs::read(&*EVERMIND).unwrap();
+        assert!(!is_same, "EVERMIND_PREVIOUS is the binary under test");
+        path
+    });
+    stripped(Command::new(&*PREVIOUS))
+}
+
 /// Removes the variables that Evermind reads from a command's environment, and hides the user's
 /// contexts and development clusters. A test that needs them sets `EVERMIND_CONTEXTS_FILE` or
 /// `XDG_RUNTIME_DIR`.

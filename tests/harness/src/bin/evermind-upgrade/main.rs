@@ -15,7 +15,7 @@ use evermind_harness::command::run;
 use evermind_harness::history::History;
 use evermind_harness::http::Request;
 use evermind_harness::load::under_load;
-use evermind_harness::process::{evermind, stripped};
+use evermind_harness::process::{evermind, previous};
 use evermind_harness::until::{until, until_or};
 use serde_json::json;
 
@@ -37,16 +37,9 @@ fn main() {
     println!("each request was retried at old and new nodes, with an Idempotency-Key and numbered");
 }
 
-fn old() -> Command {
-    let previous = std::env::var_os("EVERMIND_PREVIOUS");
-    stripped(Command::new(
-        previous.expect("EVERMIND_PREVIOUS must name the earlier binary"),
-    ))
-}
-
 fn old_cluster(arguments: &[&str]) -> TestCluster {
     // Release 0.1.0 has only the deprecated flags.
-    let mut help = old();
+    let mut help = previous();
     help.args(["serve", "--help"]);
     let has_seeds = run(help, WITHIN).stdout.contains("--seeds");
     let cluster = if has_seeds {
@@ -55,10 +48,10 @@ fn old_cluster(arguments: &[&str]) -> TestCluster {
         TestCluster::prepare_deprecated(arguments)
     };
     for id in NODES {
-        cluster.node(id).start_as(old());
+        cluster.node(id).start_as(previous());
     }
     if has_seeds {
-        cluster.bootstrap_as(old(), &NODES);
+        cluster.bootstrap_as(previous(), &NODES);
     }
     cluster.await_ready();
     cluster
@@ -119,17 +112,20 @@ fn rolling_upgrade() -> bool {
                 "{refused}"
             );
         }
-        switch(2, "old", old());
+        switch(2, "old", previous());
         if has_new_version {
             let early = raise();
             assert_eq!(early.status, 409, "an old node would stop: {early}");
         }
         switch(2, "new", evermind());
-        if has_new_version {
-            until("the cluster version is raised", WITHIN, || {
-                (raise().status == 204).then_some(())
+        cluster.succeeds("cluster wait --timeout 1m");
+        cluster.succeeds("cluster upgrade");
+        for id in NODES {
+            until("the node has the new cluster version", WITHIN, || {
+                (cluster.status(id)?["level"] == supported).then_some(())
             });
         }
+        load.await_cycles(CYCLES);
         let updated = cluster.client(3).send(&update);
         assert_eq!(updated.status, 204, "{updated}");
     });
@@ -148,7 +144,7 @@ fn rolling_upgrade() -> bool {
 
     if has_new_version {
         stop(&cluster, 3);
-        cluster.node(3).start_as(old());
+        cluster.node(3).start_as(previous());
         let exit = cluster.node(3).exit(WITHIN);
         assert!(
             exit.is_some_and(|status| !status.success()),
@@ -167,7 +163,9 @@ fn rolling_upgrade() -> bool {
 fn snapshots() {
     let cluster = old_cluster(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
     let mut workload = Workload::new(&cluster);
-    for (follower, binary, direction) in [(2, evermind(), "old to new"), (3, old(), "new to old")] {
+    for (follower, binary, direction) in
+        [(2, evermind(), "old to new"), (3, previous(), "new to old")]
+    {
         workload.across(follower, || {
             stop(&cluster, follower);
             if follower == 3 {

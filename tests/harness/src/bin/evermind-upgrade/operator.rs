@@ -1,10 +1,10 @@
 //! The commands that an operator runs too early, or after a rollback that came too late.
 
 use evermind_harness::command::{Ended, run};
-use evermind_harness::process::evermind;
+use evermind_harness::process::{evermind, previous};
 use evermind_harness::until::until;
 
-use crate::{WITHIN, cluster_version, old, old_cluster, restart_as, stop};
+use crate::{WITHIN, cluster_version, old_cluster, restart_as, stop};
 
 pub(crate) fn mistakes() {
     let cluster = old_cluster(&[]);
@@ -17,10 +17,15 @@ pub(crate) fn mistakes() {
     };
     let operate = |line: &str| operate_at(&cluster.urls(), line);
     let before = cluster_version(&cluster);
+    // Members have names from cluster version 2 on.
+    let third = match before {
+        1 => "node 3".to_owned(),
+        _ => format!("{} (node 3)", cluster.name(3)),
+    };
 
     restart_as(&cluster, 1, evermind());
     let old_node = format!("http://{}", cluster.node(2).http);
-    operate_at(&old_node, "cluster upgrade").failed(69, "node 3 runs");
+    operate_at(&old_node, "cluster upgrade").failed(69, &format!("{third} runs"));
     if before == 1 {
         operate_at(&old_node, "backup save -").failed(1, "cannot save backups");
     }
@@ -34,13 +39,13 @@ pub(crate) fn mistakes() {
         (members.all(|member| member["level"].as_u64() > Some(before))).then_some(())
     });
     stop(&cluster, 3);
-    operate("cluster upgrade").failed(69, "node 3 did not respond");
+    operate("cluster upgrade").failed(69, &format!("{third} did not respond"));
     assert_eq!(cluster_version(&cluster), before);
     let forced = operate("cluster upgrade --force");
     assert!(forced.status.success(), "{forced:?}");
 
     // Node 3 has not seen the new cluster version, so it starts, and reports its last leader.
-    cluster.node(3).start_as(old());
+    cluster.node(3).start_as(previous());
     let own = until("node 3 responds", WITHIN, || cluster.status(3));
     let release = own["members"][2]["version"].as_str().expect("a version");
     let status = until("the status is degraded", WITHIN, || {
@@ -53,5 +58,5 @@ pub(crate) fn mistakes() {
     let doctor = operate("doctor");
     assert!(!doctor.status.success(), "{doctor:?}");
     operate("cluster wait --timeout 0s").failed(69, "node 3");
-    println!("the commands reported old, stopped and refused members");
+    println!("the commands reported stopped and refused members");
 }
