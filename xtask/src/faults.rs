@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use clap::Args;
 
+use crate::porcupine;
 use crate::process;
 use crate::stages::clients::drivers;
 use crate::workspace::Workspace;
@@ -45,9 +46,13 @@ pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
     let mut command = workspace.program(&matrix.to_string_lossy(), &[]);
     command
         .env("EVERMIND_BIN", target_dir.join(server))
-        .args(others)
+        .args(&others)
         .arg("--dir")
         .arg(target_dir.join("faults"));
+    let only_prints = |argument: &&str| matches!(*argument, "--list" | "--help" | "-h");
+    if !others.iter().any(only_prints) {
+        command.arg("--porcupine").arg(porcupine::build(workspace)?);
+    }
     if own.contains(&"--clients") {
         command.arg("--drivers").arg(write_drivers(workspace)?);
     }

@@ -8,6 +8,7 @@ mod dist;
 mod faults;
 mod fuzz;
 mod mutants;
+mod porcupine;
 mod process;
 mod sim;
 mod stages;

@@ -19,6 +19,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use self::client_mutants::Patch;
+use crate::porcupine;
 use crate::process;
 use crate::sim;
 use crate::workspace::Workspace;
@@ -111,6 +112,7 @@ impl Mutants {
         }
         if let Some(program) = program {
             self.simulate(workspace, &program, all, &mut rows)?;
+            confirm_with_porcupine(workspace, &program, &mut rows)?;
         }
         let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
         println!("{:width$}  {:>5}  caught by", "bug", "seed");
@@ -191,6 +193,20 @@ impl Mutants {
         }
         Ok(())
     }
+}
+
+/// Counts each bug in [`porcupine::MUTANTS`] as caught only if Porcupine finds it too.
+fn confirm_with_porcupine(workspace: &Workspace, simulator: &Path, rows: &mut [Row]) -> Result<()> {
+    for row in rows {
+        if let Some(by) = &row.by
+            && porcupine::MUTANTS.contains(&row.name.as_str())
+        {
+            let seed = porcupine::catch(&porcupine::build(workspace)?, simulator, &row.name)?;
+            row.about = format!("Porcupine rejects no history; found only by {by}");
+            row.by = seed.map(|seed| format!("{by}, Porcupine (seed {seed})"));
+        }
+    }
+    Ok(())
 }
 
 /// The seeded bugs of the simulator.

@@ -2,7 +2,7 @@
 
 pub(crate) mod clients;
 mod lint;
-mod need;
+pub(crate) mod need;
 pub(crate) mod ports;
 mod report;
 mod sdk;

@@ -61,6 +61,9 @@ struct Cli {
     /// Run client libraries too: a JSON object with the command of each language's driver
     #[arg(long, value_name = "FILE", value_parser = read_drivers, conflicts_with = "ci")]
     drivers: Option<Commands>,
+    /// Internal: the binary of tests/porcupine, which xtask builds
+    #[arg(long, hide = true, value_name = "FILE", required_unless_present_any = ["list", "hold"])]
+    porcupine: Option<PathBuf>,
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
@@ -160,7 +163,8 @@ fn run_row(cli: &Cli, row: &Row, seconds: u64, dir: &Path, round: u64, report: &
         pause: Duration::from_millis(cli.pause),
         drivers: cli.drivers.clone().unwrap_or_default(),
     };
-    let mut outcome = run::run(row, &workload, seconds, &run_dir, round);
+    let porcupine = cli.porcupine.as_ref().expect("required for a run");
+    let mut outcome = run::run(row, &workload, porcupine, seconds, &run_dir, round);
     if outcome.status == Status::Failed {
         outcome.kept.push(run_dir.display().to_string());
     }

@@ -41,6 +41,8 @@ pub(crate) struct Outcome {
     pub(crate) without_effect: u64,
     /// Windows that the linearizability search covered.
     pub(crate) windows: u64,
+    /// Operations on exclusive locks that Porcupine accepted.
+    pub(crate) porcupine_operations: u64,
     /// Views of running nodes' tables.
     pub(crate) live_views: u64,
     pub(crate) retries: u64,
@@ -84,6 +86,7 @@ impl Outcome {
         self.took_effect += other.took_effect;
         self.without_effect += other.without_effect;
         self.windows += other.windows;
+        self.porcupine_operations += other.porcupine_operations;
         self.live_views += other.live_views;
         self.retries += other.retries;
         self.healthy_ms += other.healthy_ms;

@@ -171,6 +171,7 @@ impl Report {
             "kinds of faults: {}; injections with an observed effect: {observed} of {injected}\n\
              operations: {}, ambiguous: {} (the log resolves {} as done, {} as not done), retries: {}\n\
              violations: {}, undecided: {}; {} s without a fault, with every deadline checked\n\
+             operations on exclusive locks that Porcupine accepted: {}\n\
              runs: {}, failed: {failed}; negative controls that failed as expected: {controls}; \
              rows not run: {}\n",
             kinds.len(),
@@ -182,6 +183,7 @@ impl Report {
             sum(|o| o.violations as u64),
             sum(|o| o.undecided as u64),
             sum(|o| o.healthy_ms) / 1_000,
+            sum(|o| o.porcupine_operations),
             runs.len(),
             self.not_run.len(),
         )
@@ -298,6 +300,7 @@ mod tests {
             took_effect: 1,
             without_effect: 0,
             windows: 0,
+            porcupine_operations: 0,
             live_views: 0,
             retries: 0,
             healthy_ms: 0,

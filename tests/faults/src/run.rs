@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod budget;
 pub(crate) mod checks;
+mod porcupine;
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,7 +43,14 @@ struct Course {
 }
 
 /// Runs a row and injects faults for `seconds`. The new directory `dir` is kept if the run fails.
-pub(crate) fn run(row: &Row, workload: &Workload, seconds: u64, dir: &Path, seed: u64) -> Outcome {
+pub(crate) fn run(
+    row: &Row,
+    workload: &Workload,
+    porcupine: &Path,
+    seconds: u64,
+    dir: &Path,
+    seed: u64,
+) -> Outcome {
     let start = Instant::now();
     fs::create_dir_all(dir).expect("a directory for the run");
     let load = Load::new();
@@ -71,8 +79,14 @@ pub(crate) fn run(row: &Row, workload: &Workload, seconds: u64, dir: &Path, seed
         verdict = Some(found);
     }
     course.failures.append(&mut panics);
-    let outcome = judge(row, course, verdict, &load, start.elapsed());
-    keep_or_remove(&outcome, dir, &load);
+    let drift = row.setup.rate_per_mille;
+    let second = load
+        .recorder
+        .with(|history| porcupine::check(porcupine, history, drift, dir));
+    let outcome = judge(row, course, verdict, second, &load, start.elapsed());
+    if outcome.status != Status::Failed {
+        let _ = fs::remove_dir_all(dir);
+    }
     outcome
 }
 
@@ -201,6 +215,7 @@ fn judge(
     row: &Row,
     course: Course,
     verdict: Option<Verdict>,
+    porcupine: Result<porcupine::Verdict, String>,
     load: &Load,
     took: Duration,
 ) -> Outcome {
@@ -209,14 +224,24 @@ fn judge(
     let mut failures = course.failures;
     let lost = loss(&verdict, &failures);
     let has_effects = course.observed > 0 && course.effects.iter().all(|(_, times)| *times > 0);
+    let is_undecided = porcupine.is_err();
+    let porcupine = porcupine.unwrap_or_else(|why| {
+        failures.push(format!("Porcupine has no verdict: {why}"));
+        porcupine::Verdict::default()
+    });
+    if let Some(lock) = &porcupine.rejected {
+        failures.push(format!("Porcupine rejects the history of the lock {lock}"));
+    }
     if !checked || !verdict.is_clean() {
         let text = verdict.to_string();
         failures.extend(text.lines().skip(1).map(str::to_owned));
     }
     let of_libraries = load.libraries.violations(row.setup.rate_per_mille);
-    let violations = verdict.violations.len() + of_libraries.len();
+    let violations =
+        verdict.violations.len() + of_libraries.len() + usize::from(porcupine.rejected.is_some());
     failures.extend(of_libraries);
     let status = match (row.setup.expect, &lost) {
+        _ if is_undecided => Status::Failed,
         (Expect::Loss, Some(_)) if has_effects => Status::FailedAsExpected,
         (Expect::Loss, _) => {
             failures.push("no loss was found although fsync was off".to_owned());
@@ -247,11 +272,12 @@ fn judge(
         took_effect: verdict.took_effect,
         without_effect: verdict.without_effect,
         windows: verdict.windows,
+        porcupine_operations: porcupine.accepted,
         live_views: verdict.live_views,
         retries: load.retries(),
         healthy_ms: load.healthy.total_ms(),
         violations,
-        undecided: verdict.undecided.len(),
+        undecided: verdict.undecided.len() + usize::from(is_undecided),
         longest_gap_ms: load.recorder.with(|history| longest_gap_ms(history)),
         served_after_ms: u64::try_from(course.served_after.as_millis()).unwrap_or(u64::MAX),
         took_s: took.as_secs(),
@@ -303,18 +329,6 @@ fn longest_gap_ms(history: &History) -> u64 {
     gaps.max().unwrap_or_default() / 1_000_000
 }
 
-fn keep_or_remove(outcome: &Outcome, dir: &Path, load: &Load) {
-    if outcome.status != Status::Failed {
-        let _ = fs::remove_dir_all(dir);
-        return;
-    }
-    let history = load.recorder.with(|history| serde_json::to_vec(&*history));
-    let written = history.map(|bytes| fs::write(dir.join("history.json"), bytes));
-    if !matches!(written, Ok(Ok(()))) {
-        eprintln!("error: cannot write the history to {}", dir.display());
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -324,6 +338,30 @@ mod tests {
             violations: vec![Violation::new(check, "a violation")],
             ..Verdict::default()
         }
+    }
+
+    #[test]
+    fn a_row_passes_only_if_porcupine_accepts_its_history() {
+        let status = |porcupine| {
+            let row = &crate::matrix::ROWS[0];
+            let clean = Some(Verdict::default());
+            judge(
+                row,
+                Course::default(),
+                clean,
+                porcupine,
+                &Load::new(),
+                Duration::ZERO,
+            )
+            .status
+        };
+        let verdict = |rejected| porcupine::Verdict {
+            accepted: 1,
+            rejected,
+        };
+        assert_eq!(status(Ok(verdict(None))), Status::Passed);
+        assert_eq!(status(Ok(verdict(Some("k".to_owned())))), Status::Failed);
+        assert_eq!(status(Err("a timeout".to_owned())), Status::Failed);
     }
 
     #[test]
