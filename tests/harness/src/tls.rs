@@ -9,6 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -32,7 +33,10 @@ pub fn trust(addresses: impl IntoIterator<Item = SocketAddr>, ca_pem: &str) -> T
         roots.add(certificate.expect("PEM text")).expect("a CA");
     }
     assert!(!roots.is_empty(), "no certificate in {ca_pem:?}");
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
     let config = Arc::new(config.with_no_client_auth());
     let addresses: Vec<_> = addresses.into_iter().collect();
     let mut servers = SERVERS.lock().unwrap();
