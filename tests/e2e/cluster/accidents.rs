@@ -94,10 +94,11 @@ fn a_clone_of_the_leader_on_another_machine_exits() {
 /// Recovers from machine 1. Returns a lock that only the new cluster has.
 fn recover(cluster: &TestCluster) -> HeldLock {
     let mut before = HeldLock::acquire(cluster, 1);
+    let id = cluster.id(1);
     cluster.kill_all();
     let dir = cluster.node(1).data_dir.display();
     cluster.succeeds(&format!(
-        "cluster recover --data-dir {dir} --accept-data-loss --hold-off 0s"
+        "cluster recover --data-dir {dir} --accept-data-loss --hold-off 0s --supersede {id}"
     ));
     cluster.restart(1);
     before.assert_held(cluster, &[1]);

@@ -141,9 +141,13 @@ fn a_stray_a_namesake_and_a_wrong_address_record_nothing() {
 fn an_old_node_stops_for_good_after_a_recovery_and_joins_once_it_is_empty() {
     let cluster = TestCluster::start_named();
     cluster.client(1).take("k", "u", 600_000);
+    let id = cluster.id(1);
     cluster.kill_all();
     let dir = cluster.node(1).data_dir.display().to_string();
-    succeeds(&cluster, &format!("restore --in-place --data-dir {dir}"));
+    succeeds(
+        &cluster,
+        &format!("restore --in-place --data-dir {dir} --supersede {id}"),
+    );
     cluster.restart(1);
     let is_refused = || {
         cluster.node(2).start();

@@ -13,6 +13,15 @@ use crate::until::until;
 const SETTLED_WITHIN: Duration = Duration::from_mins(2);
 
 impl TestCluster {
+    /// Returns the id of the cluster that `machine` belongs to, as 8 hexadecimal digits.
+    pub fn id(&self, machine: u64) -> String {
+        let status = self.status(machine).expect("the node responds");
+        status["clusterId"]
+            .as_str()
+            .expect("a cluster has an id")
+            .to_owned()
+    }
+
     /// Admits the name of a stopped node via the member `through`, starts the node on an empty data
     /// directory, and waits until it has an id. The node votes later.
     #[track_caller]
