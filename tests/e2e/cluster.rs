@@ -2,6 +2,7 @@
 
 mod accidents;
 mod backup;
+mod backup_retention;
 mod bootstrap;
 pub(crate) mod certificates;
 mod crash;
@@ -11,6 +12,7 @@ mod failover;
 mod followers;
 mod init;
 mod isolated_nodes;
+mod logouts;
 mod members;
 mod names;
 mod older_copies;
@@ -18,5 +20,8 @@ mod one_way_partition;
 mod regions;
 mod rolling_restart;
 mod seeds;
+mod settings;
 mod single_node;
 mod startup_errors;
+mod succession;
+mod transfers;

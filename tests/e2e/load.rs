@@ -1,5 +1,6 @@
 //! Resource usage and latency, from an idle cluster to a hostile load.
 
+mod disk_use;
 mod hostile_streams;
 mod hostile_tenant;
 mod idle;
