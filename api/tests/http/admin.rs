@@ -255,10 +255,14 @@ async fn a_backup_is_sent_as_it_is() {
 #[tokio::test]
 async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
     let server = Server::upgraded().await;
-    let refused = server.admin("POST", "/admin/cluster/level", None).await;
+    let path = "/admin/cluster/level";
+    (server.fake.state).send_modify(|state| state.are_members_silent = true);
+    let refused = server.admin("POST", path, None).await;
     assert_eq!(refused.error(), (409, "cluster_conflict"));
     assert!(server.fake.commands().is_empty());
-    let path = "/admin/cluster/level?force=true";
+    let forced = format!("{path}?force=true");
+    assert_eq!(server.admin("POST", &forced, None).await.status, 204);
+    (server.fake.state).send_modify(|state| state.are_members_silent = false);
     assert_eq!(server.admin("POST", path, None).await.status, 204);
 }
 

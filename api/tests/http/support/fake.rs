@@ -60,6 +60,7 @@ pub(crate) struct Listing {
 pub(crate) struct State {
     pub(crate) answer: Answer,
     pub(crate) table: LockTable,
+    pub(crate) are_members_silent: bool,
     pub(crate) cluster_ms: u64,
     /// Every proposed action, except for writes to the audit log.
     pub(crate) proposed: Vec<Action>,
@@ -81,6 +82,7 @@ impl Fake {
         let state = State {
             answer,
             table: LockTable::new(),
+            are_members_silent: false,
             cluster_ms: 0,
             proposed: Vec::new(),
             listings: Vec::new(),
@@ -344,7 +346,7 @@ impl Backend for Fake {
     }
 
     async fn responds(&self, node: NodeId) -> bool {
-        node == 1
+        node == 1 && !self.state.borrow().are_members_silent
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

@@ -17,3 +17,4 @@ mod run;
 mod trace;
 mod verdict;
 mod wire;
+mod wrong_date;

@@ -1,0 +1,44 @@
+//! A logout from the console holds at every node.
+
+use std::time::Duration;
+
+use evermind_lock::level::LEVEL_MAX;
+use serde_json::json;
+
+use crate::harness::cluster::NODES;
+use crate::harness::http::Request;
+use crate::harness::{TestCluster, until};
+
+const PATH: &str = "/console/session";
+
+#[test]
+fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart() {
+    let cluster = TestCluster::start_named();
+    assert_eq!(
+        cluster.status(cluster.leader()).unwrap()["level"],
+        LEVEL_MAX
+    );
+    let send = |id, request: Request| {
+        cluster
+            .client(id)
+            .send(&request.with("x-evermind-console", "1"))
+    };
+    let login = send(
+        1,
+        Request::json(PATH, &json!({ "secret": cluster.admin_token })),
+    );
+    let (cookie, _) = login.header("set-cookie").unwrap().split_once(';').unwrap();
+    let status = |id, method| send(id, Request::new(method, PATH).with("cookie", cookie)).status;
+    let statuses = || NODES.map(|id| status(id, "GET"));
+    assert_eq!(statuses(), [200; 3]);
+    assert_eq!(status(cluster.followers()[0], "DELETE"), 204);
+    until(
+        "every node refuses the cookie",
+        Duration::from_secs(10),
+        || (statuses() == [401; 3]).then_some(()),
+    );
+    cluster.kill_all();
+    cluster.start_all();
+    cluster.await_ready();
+    assert_eq!(statuses(), [401; 3]);
+}
