@@ -1,4 +1,4 @@
-//! A logout from the console holds at every node.
+//! A logout from the console holds at every node, and a login over TLS gets a secure cookie.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ use serde_json::json;
 
 use crate::harness::cluster::NODES;
 use crate::harness::http::Request;
-use crate::harness::{TestCluster, until};
+use crate::harness::{TestCluster, tls, until};
 
 const PATH: &str = "/console/session";
 
 #[test]
 fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart() {
     let cluster = TestCluster::start_named();
+    let _trust = tls::trust(cluster.addresses(), &cluster.succeeds("context ca").stdout);
     assert_eq!(
         cluster.status(cluster.leader()).unwrap()["level"],
         LEVEL_MAX
@@ -27,7 +28,8 @@ fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart()
         1,
         Request::json(PATH, &json!({ "secret": cluster.admin_token })),
     );
-    let (cookie, _) = login.header("set-cookie").unwrap().split_once(';').unwrap();
+    let (cookie, attributes) = login.header("set-cookie").unwrap().split_once(';').unwrap();
+    assert!(attributes.ends_with("; Secure"), "{attributes}");
     let status = |id, method| send(id, Request::new(method, PATH).with("cookie", cookie)).status;
     let statuses = || NODES.map(|id| status(id, "GET"));
     assert_eq!(statuses(), [200; 3]);
