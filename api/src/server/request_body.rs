@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -21,6 +21,18 @@ impl RequestBody {
             phase.request_read();
         }
         Self { body, phase }
+    }
+}
+
+impl Drop for RequestBody {
+    /// Discards the data that has already arrived, so that a refusal need not close the connection.
+    fn drop(&mut self) {
+        let mut cx = Context::from_waker(Waker::noop());
+        while self.size_hint().lower() > 0 {
+            let Poll::Ready(Some(Ok(_))) = Pin::new(&mut *self).poll_frame(&mut cx) else {
+                return;
+            };
+        }
     }
 }
 

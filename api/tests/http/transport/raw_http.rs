@@ -148,3 +148,25 @@ async fn a_client_that_expects_100_continue_can_be_refused_before_it_sends_the_b
     stream.write_all(BODY.as_bytes()).await.unwrap();
     assert_eq!(read_one(&mut stream).await.status, 200);
 }
+
+#[tokio::test]
+async fn a_refusal_keeps_the_connection_or_announces_that_it_closes() {
+    let server = Server::start(Answer::Grant).await;
+    for (path, status) in [
+        ("/lock/acquire", 401),
+        ("/v1/batch", 401),
+        ("/nowhere", 404),
+    ] {
+        let head = format!("POST {path} HTTP/1.1\r\nhost: t\r\ncontent-length: 11\r\n\r\n");
+        let mut stream = server.connect().await;
+        for (body, connection) in [(BODY, None), (&BODY[..3], Some("close"))] {
+            let request = format!("{head}{body}");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let reply = read_one(&mut stream).await;
+            assert_eq!(
+                (reply.status, reply.header("connection")),
+                (status, connection)
+            );
+        }
+    }
+}
