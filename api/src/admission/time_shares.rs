@@ -2,7 +2,8 @@
 //!
 //! Their responses are built on the threads that also serve lock operations and heartbeats. The
 //! work is split into short steps, scheduled round-robin between identities (tenants). All steps
-//! pause when their total time exceeds the budget.
+//! pause when their total time exceeds the budget. Steps differ in length by a factor of 1,000, so
+//! an identity also pauses when it exceeds an equal share of the budget.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,7 +36,19 @@ pub(crate) struct TimeShares {
     /// order.
     paid_at: Mutex<Instant>,
     /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
-    identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Mutex<()>>>>,
+    identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Queue>>>,
+    /// Has one more reference for each identity that wants to run a step.
+    contenders: Arc<()>,
+}
+
+type Queue = Mutex<Option<Step>>;
+
+/// The latest step of an identity.
+#[derive(Clone, Copy)]
+struct Step {
+    began: Instant,
+    /// The time in which the whole budget recovers from the step.
+    recovery: Duration,
 }
 
 impl TimeShares {
@@ -43,6 +56,7 @@ impl TimeShares {
         Self {
             paid_at: Mutex::new(Instant::now()),
             identities: parking_lot::Mutex::default(),
+            contenders: Arc::default(),
         }
     }
 
@@ -73,7 +87,11 @@ impl TimeShares {
     ) -> T {
         let own = Arc::clone(self.identities.lock().entry(identity.cloned()).or_default());
         // An identity has at most one step in the node's queue, so identities take turns.
-        let _turn = own.lock().await;
+        let mut latest = own.lock().await;
+        let _contender = Arc::clone(&self.contenders);
+        if let Some(step) = *latest {
+            self.pay_for(step).await;
+        }
         let mut paid_at = self.paid_at.lock().await;
         if *paid_at > Instant::now() + AHEAD_MAX {
             sleep_until(*paid_at - AHEAD_MAX).await;
@@ -82,8 +100,25 @@ impl TimeShares {
         let began = Instant::now();
         let result = step();
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
-        *paid_at = began.max(*paid_at) + cost * DIVISOR;
+        let recovery = cost * DIVISOR;
+        *paid_at = began.max(*paid_at) + recovery;
+        *latest = Some(Step { began, recovery });
         result
+    }
+
+    /// Waits until one contender's share of the budget has recovered from `step`.
+    async fn pay_for(&self, step: Step) {
+        loop {
+            let contenders = u32::try_from(Arc::strong_count(&self.contenders) - 1);
+            let paid_at = step.began + step.recovery * contenders.expect("one for each licence");
+            let now = Instant::now();
+            if paid_at <= now + AHEAD_MAX {
+                return;
+            }
+            // The share grows when other identities finish.
+            let recount_at = now + step.recovery.max(AHEAD_MAX);
+            sleep_until(recount_at.min(paid_at - AHEAD_MAX)).await;
+        }
     }
 }
 
@@ -137,5 +172,25 @@ mod tests {
         let (_, done_before) =
             tokio::join!(biased; backlog, shares.run(Some(&other), || done.get()));
         assert!(done_before < 10, "{done_before}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn identities_share_the_time_whatever_the_length_of_their_steps() {
+        let shares = TimeShares::new();
+        let end = Instant::now() + Duration::from_secs(8);
+        let used_ms = async |step_ms: u64| {
+            let identity = IdentityId::new(&step_ms.to_string()).unwrap();
+            let cost = Duration::from_millis(step_ms);
+            let mut used_ms = 0;
+            while Instant::now() < end {
+                shares
+                    .charge(Some(&identity), cost, || used_ms += step_ms)
+                    .await;
+            }
+            used_ms
+        };
+        for used_ms in join_all([40, 41, 42, 1].map(&used_ms)).await {
+            assert!((400..=650).contains(&used_ms), "{used_ms}");
+        }
     }
 }
