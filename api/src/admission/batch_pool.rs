@@ -1,4 +1,4 @@
-//! Limits the operations that batches have in progress on this node.
+//! Limits the operations that batches have in progress on this node, and their responses.
 //!
 //! Connections bound single requests. Without this pool, 256 connections could use up the node's
 //! [`OPEN_OPERATIONS_MAX`] open operations with batches.
@@ -28,14 +28,24 @@ const RESERVED: usize = RESERVED_SLOTS * NEWCOMER_MAX;
 // 20,000 operations remain for 10,000 single requests and their cancellations.
 const _: () = assert!(2 * (SHARED_MAX + RESERVED) as u64 + 20_000 <= OPEN_OPERATIONS_MAX);
 
-/// A number of operations for each class: [`ACQUIRES`] and [`KEEPS`].
-type Counts = [usize; 2];
+/// The unit in which responses are counted: the size of the largest result of one operation.
+const BLOCK_BYTES: usize = 4 * 1024;
+
+/// A number of operations or blocks for each class.
+type Counts = [usize; 4];
 /// Acquires, and all operations of API keys without the `acquire` permission.
 const ACQUIRES: usize = 0;
 /// Extends, releases and keep-alives.
 const KEEPS: usize = 1;
+/// Blocks of responses. Errors count too, and are often longer than their operations.
+const RESPONSES: usize = 2;
+/// Blocks of responses to API keys without the `acquire` permission.
+const READER_RESPONSES: usize = 3;
 
-/// Counts the valid operations of batches, from their arrival until their results are written.
+/// The shared part of each class. Responses have 128 MiB, which is a block for each operation.
+const SHARED: Counts = [SHARED_MAX, SHARED_MAX, 2 * SHARED_MAX, 2_048];
+
+/// Counts the valid operations and the response of each batch, until the response is written.
 #[derive(Default)]
 pub(crate) struct BatchPool(Mutex<InUse>);
 
@@ -77,19 +87,40 @@ impl Reservation {
         } else {
             ACQUIRES
         };
+        self.take(class, 1)
+    }
+
+    /// Adds room for the results of `operations` operations, or fails with 429 if the identity has
+    /// used up its share. `may_hold` is true if the API key has the `acquire` permission.
+    pub(crate) fn add_response(
+        &mut self,
+        operations: usize,
+        may_hold: bool,
+    ) -> Result<(), Problem> {
+        let class = if may_hold {
+            RESPONSES
+        } else {
+            READER_RESPONSES
+        };
+        self.take(class, operations)
+    }
+
+    fn take(&mut self, class: usize, count: usize) -> Result<(), Problem> {
         let mut in_use = self.pool.0.lock();
         let InUse { all, by_identity } = &mut *in_use;
         let own = by_identity.entry(self.identity.clone()).or_default();
-        let is_newcomer = own[class] < NEWCOMER_MAX;
-        let used = if is_newcomer { 0 } else { own[class] };
-        if !has_room(used, all[class], SHARED_MAX, RESERVED) {
+        // If the last slot fits, all do.
+        let earlier = count.saturating_sub(1);
+        let is_newcomer = own[class] + earlier < NEWCOMER_MAX;
+        let used = if is_newcomer { 0 } else { own[class] + earlier };
+        if !has_room(used, all[class] + earlier, SHARED[class], RESERVED) {
             return Err(Problem::new(
                 Code::RateLimited,
-                "this identity has too many batched operations in progress on this node: send fewer at once, or use another node",
+                "this identity has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
             ));
         }
         for counts in [own, all, &mut self.counts] {
-            counts[class] += 1;
+            counts[class] += count;
         }
         Ok(())
     }
@@ -103,7 +134,18 @@ impl Reservation {
     }
 
     /// Ties the reservation to `bytes`, so that it lasts until they are written to the socket.
-    pub(crate) fn hold(self, bytes: Vec<u8>) -> Bytes {
+    /// From now on, the response counts with its real size.
+    pub(crate) fn hold(mut self, bytes: Vec<u8>) -> Bytes {
+        let mut classes = [RESPONSES, READER_RESPONSES].into_iter();
+        if let Some(class) = classes.find(|class| self.counts[*class] > 0) {
+            let reserved = self.counts[class];
+            let mut in_use = self.pool.0.lock();
+            let InUse { all, by_identity } = &mut *in_use;
+            let own = by_identity.entry(self.identity.clone()).or_default();
+            for counts in [own, all, &mut self.counts] {
+                counts[class] = counts[class] - reserved + bytes.capacity().div_ceil(BLOCK_BYTES);
+            }
+        }
         Bytes::from_owner(ReservedBytes {
             bytes,
             _reservation: self,
@@ -149,13 +191,16 @@ mod tests {
     fn greedy_identities_leave_room_for_releases_and_for_a_newcomer() {
         let pool = Arc::default();
         let acquires: Vec<_> = (0..100).map(|n| fill(&pool, n, Purpose::Acquire)).collect();
-        assert_eq!(acquires[0].counts, [SHARED_MAX / 2, 0]);
-        assert_eq!(acquires[1].counts, [SHARED_MAX / 4, 0]);
-        assert_eq!(acquires[99].counts, [NEWCOMER_MAX, 0]);
-        assert_eq!(fill(&pool, 0, Purpose::Keep).counts, [0, SHARED_MAX / 2]);
+        assert_eq!(acquires[0].counts, [SHARED_MAX / 2, 0, 0, 0]);
+        assert_eq!(acquires[1].counts, [SHARED_MAX / 4, 0, 0, 0]);
+        assert_eq!(acquires[99].counts, [NEWCOMER_MAX, 0, 0, 0]);
+        assert_eq!(
+            fill(&pool, 0, Purpose::Keep).counts,
+            [0, SHARED_MAX / 2, 0, 0]
+        );
         drop(acquires);
         let in_use = pool.0.lock();
-        assert!(in_use.by_identity.is_empty() && in_use.all == [0, 0]);
+        assert!(in_use.by_identity.is_empty() && in_use.all == [0, 0, 0, 0]);
     }
 
     #[test]
@@ -164,10 +209,10 @@ mod tests {
         let mut batch = fill(&pool, 0, Purpose::Acquire);
         let queued = batch.split_off_acquires(3);
         let response = batch.hold(Vec::new());
-        assert_eq!(pool.0.lock().all, [SHARED_MAX / 2, 0]);
+        assert_eq!(pool.0.lock().all, [SHARED_MAX / 2, 0, 0, 0]);
         drop(response);
-        assert_eq!(pool.0.lock().all, [3, 0]);
+        assert_eq!(pool.0.lock().all, [3, 0, 0, 0]);
         drop(queued);
-        assert_eq!(pool.0.lock().all, [0, 0]);
+        assert_eq!(pool.0.lock().all, [0, 0, 0, 0]);
     }
 }

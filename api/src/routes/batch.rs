@@ -112,11 +112,17 @@ pub(crate) async fn decide<B: Backend>(
         return Err(problem);
     }
 
-    // 4. Start the operations in order, and encode their results in order. Only a valid operation
-    //    needs room in the pool. A key that cannot hold locks must not displace extends or releases.
-    let reservation = Mutex::new(state.batch_pool.reservation(&key.identity));
+    // 4. Reserve memory for the response, while the batch can still fail as a whole. A key that
+    //    cannot hold locks must not displace extends or releases.
+    let mut reservation = state.batch_pool.reservation(&key.identity);
     let may_hold =
         (key.terms.as_ref()).is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
+    let added = reservation.add_response(operations.len(), may_hold);
+    added.inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
+
+    // 5. Start the operations in order, and encode their results in order. Only a valid operation
+    //    counts as in progress.
+    let reservation = Mutex::new(reservation);
     let reserve = |purpose| {
         let purpose = if may_hold { purpose } else { Purpose::Acquire };
         let added = reservation.lock().add(purpose);
@@ -150,8 +156,7 @@ pub(crate) async fn decide<B: Backend>(
 }
 
 fn check_rate<B>(state: &AppState<B>, key: &FoundKey, purpose: Purpose) -> Result<(), Problem> {
-    (state.licence_rate.as_ref())
-        .map_or(Ok(()), |rate| rate.check(key.licence, purpose))
+    (state.policy.check_rate(key.licence, purpose))
         .inspect_err(|problem| state.refusal_log.note(key.licence, problem))
 }
 

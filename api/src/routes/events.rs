@@ -12,6 +12,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use bytes::Bytes;
+use evermind_lock::command::KeyHash;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::names::IdentityId;
@@ -32,10 +33,11 @@ use super::read::check_terms;
 use crate::admission::browsers::Browser;
 use crate::backend::{Backend, Condition};
 use crate::contract::decode;
-use crate::contract::encode::json;
+use crate::contract::encode::{json_bytes, ok};
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
-use crate::request::auth::check_key;
+use crate::contract::secrets::hash;
+use crate::request::auth::{bearer, check_key, check_operator};
 use crate::request::extract::{Operator, Principal, Query, Reader};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -59,6 +61,8 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 struct Feed<B> {
     state: Arc<AppState<B>>,
     who: Principal,
+    /// The hash of the API key or admin token.
+    credential: KeyHash,
     /// The console login, if any. The stream closes when the browser logs out.
     browser: Option<Browser>,
     query: EventsQuery,
@@ -77,6 +81,19 @@ struct Feed<B> {
     /// Events that the client's filter excludes do not postpone this check.
     check_at: Instant,
     has_ended: bool,
+}
+
+/// The response to a long poll. It counts as a subscriber until it is written to the socket, which
+/// bounds the memory of unread responses.
+struct PollResponse {
+    bytes: Bytes,
+    _subscription: Subscription,
+}
+
+impl AsRef<[u8]> for PollResponse {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Watch locks
@@ -191,6 +208,7 @@ async fn answer<B: Backend>(
         format,
         state,
         who,
+        credential: hash(bearer(headers, "key or token")?),
         browser: browser.map(|Extension(browser)| browser),
         query,
         identity,
@@ -201,7 +219,11 @@ async fn answer<B: Backend>(
         has_ended: false,
     };
     if let Some(wait) = feed.query.wait {
-        return feed.poll(Instant::now() + wait).await;
+        let response = PollResponse {
+            bytes: feed.poll(Instant::now() + wait).await?,
+            _subscription: feed.subscription,
+        };
+        return Ok(ok(Body::from(Bytes::from_owner(response))));
     }
     let media_type = feed.format.media_type();
     let parts = stream::unfold(feed, async |mut feed| Some((feed.next().await?, feed)));
@@ -253,16 +275,16 @@ impl<B: Backend> Feed<B> {
         if let Some(browser) = self.browser {
             self.state.browsers.check(browser)?;
         }
-        if let Principal::Key(admitted) = &self.who {
-            check_key(&self.state, admitted.caller.id)?;
+        match &self.who {
+            Principal::Key(admitted) => check_key(&self.state, admitted.caller.id),
+            Principal::Operator(_) => check_operator(&self.state, &self.credential),
         }
-        Ok(())
     }
 
     /// Serves a long poll: responds with the next events, or with an empty batch at the deadline
     /// `until`. If the client's cursor is about to drop out of the event buffer, responds early to
     /// give the client a newer cursor.
-    async fn poll(&mut self, until: Instant) -> Result<Response<Body>, Problem> {
+    async fn poll(&mut self, until: Instant) -> Result<Bytes, Problem> {
         let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
         loop {
             let is_last = tokio::select! {
@@ -283,13 +305,13 @@ impl<B: Backend> Feed<B> {
     }
 
     /// Returns a response with the next events, or `None` if the request should keep waiting.
-    fn respond(&mut self, is_last: bool) -> Result<Option<Response<Body>>, Problem> {
+    fn respond(&mut self, is_last: bool) -> Result<Option<Bytes>, Problem> {
         let batch = self.read();
         let batch = batch.map_err(|lost| problem(lost, &self.state.events.cluster_id))?;
         self.check()?;
         Ok((is_last || !batch.events.is_empty()).then(|| {
             let events = batch.events.iter();
-            json(&EventsPage {
+            json_bytes(&EventsPage {
                 events: events.map(|(at, event)| self.reply(*at, event)).collect(),
                 cursor: self.cursor(batch.upto),
             })

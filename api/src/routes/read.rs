@@ -35,6 +35,8 @@ use crate::request::state::AppState;
 /// A lock with at most this many holders is cheap to read, so reading it is not charged to the time
 /// budget that throttles large reads, such as listings.
 const FEW_HOLDERS: usize = 8;
+/// A larger response with one lock counts as a page of a listing until it is written.
+const SMALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Read one lock
 ///
@@ -72,11 +74,16 @@ async fn one<B: Backend>(
         held_lock(table, &resource)
     };
     let view = respond::read_table(state, consistency, read).await??;
-    let encode = || json(&lock_info(&view, prefix_of(caller)));
-    if view.grants.len() <= FEW_HOLDERS {
-        return Ok(encode());
+    let encode = || json_bytes(&lock_info(&view, prefix_of(caller)));
+    let mut bytes = if view.grants.len() <= FEW_HOLDERS {
+        encode()
+    } else {
+        state.time_shares.run(Some(&caller.identity), encode).await
+    };
+    if bytes.len() > SMALL_BYTES_MAX {
+        bytes = state.pages.reserve(&caller.identity)?.hold(bytes);
     }
-    Ok(state.time_shares.run(Some(&caller.identity), encode).await)
+    Ok(ok(Body::from(bytes)))
 }
 
 /// Returns the lock `resource` if it is held. Otherwise fails with `lock_not_found`. If the lock is

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use evermind_api::{Access, App, Limits};
 use evermind_lock::claim::LockMode;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, SessionEnd, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Resource};
@@ -354,4 +355,24 @@ async fn every_change_that_can_unblock_a_client_is_sent_by_default() {
             json!({ "type": "session_ended", "reason": "force_closed" }),
         ]
     );
+}
+
+#[tokio::test]
+async fn an_unread_long_poll_counts_as_a_subscriber() {
+    let server = Server::upgraded().await;
+    let app = App::new(server.fake.clone(), Limits::default(), Access::default());
+    let poll = async || {
+        let request = http::Request::get("/v1/events?wait=0")
+            .header("host", "t")
+            .header("authorization", format!("Bearer {API_KEY}"));
+        let request = request.body(axum::body::Body::empty()).unwrap();
+        app.call(request, [127, 0, 0, 1].into()).await
+    };
+    let mut unread = Vec::new();
+    for _ in 0..evermind_raft::node::SUBSCRIBERS_PER_IDENTITY_MAX {
+        unread.push(poll().await);
+    }
+    assert_eq!(poll().await.status(), 429);
+    unread.pop();
+    assert_eq!(poll().await.status(), 200);
 }

@@ -154,3 +154,31 @@ async fn a_long_list_of_forced_releases_is_left_to_a_single_keep_alive() {
     let kept = post("/v1/sessions/keepalive", named).await.json();
     assert_eq!(kept["forceReleased"].as_array().unwrap().len(), 3);
 }
+
+#[tokio::test]
+async fn unread_errors_are_bounded_in_bytes() {
+    let server = Server::upgraded().await;
+    let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["read"] });
+    let reader = server.post("/api-key", body.to_string()).await.json();
+    let app = app(server.fake.clone());
+    let invalid = vec![json!(0); 256];
+    for (key, bytes_max) in [
+        (reader["apiKey"].as_str().unwrap(), 4 << 20),
+        (API_KEY, 64 << 20),
+    ] {
+        let mut unread = Vec::new();
+        let mut bytes = 0;
+        loop {
+            let response = unwritten(&app, key, &invalid).await;
+            if response.status() == 429 {
+                break;
+            }
+            bytes += axum::body::HttpBody::size_hint(response.body()).lower();
+            assert!(bytes <= bytes_max);
+            unread.push(response);
+        }
+        assert!(bytes > bytes_max / 8, "{bytes}");
+        drop(unread);
+        assert_eq!(unwritten(&app, key, &invalid).await.status(), 200);
+    }
+}
