@@ -6,7 +6,6 @@ pub(crate) mod peer_address;
 pub(crate) mod rate_limit;
 pub(crate) mod unknown_variables;
 
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, FromArgMatches as _};
@@ -148,9 +147,9 @@ pub(crate) struct Settings {
     /// Interval between scheduled backups, at least 1m [default: 1h]
     #[arg(long, value_name = "TIME")]
     pub(crate) backup_every: Option<Every>,
-    /// Number of backups to keep in --backup-dir; older ones are deleted [default: 48]
+    /// Number of backups to keep in --backup-dir; older ones are deleted; 0 keeps all [default: 48]
     #[arg(long, value_name = "N")]
-    pub(crate) backup_keep: Option<NonZeroU32>,
+    pub(crate) backup_keep: Option<u32>,
     /// Worker threads for client and peer traffic, 1 to 1024 [default: half the CPU cores]
     #[arg(long, value_name = "N")]
     pub(crate) worker_threads: Option<u16>,
@@ -190,6 +189,10 @@ pub(crate) struct Settings {
     #[arg(skip)]
     #[serde(skip)]
     pub(crate) has_cluster: bool,
+    /// True if `name` comes from the data directory, and not from the operator.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) is_name_stored: bool,
 }
 
 /// Returns the environment variable for a flag name, such as `EVERMIND_DATA_DIR` for `data-dir`.
@@ -263,6 +266,7 @@ impl Settings {
     pub(crate) fn read_data_dir(&mut self) {
         let Some(dir) = &self.data_dir else { return };
         if let Ok(Some(stored)) = DataDir::name_of(&RealDisk, dir) {
+            self.is_name_stored |= self.name.is_none();
             self.name.get_or_insert_with(|| stored.to_string());
         }
         self.has_cluster = matches!(DataDir::cluster_of(&RealDisk, dir), Ok(Some(_)));

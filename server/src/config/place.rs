@@ -19,6 +19,8 @@ use crate::settings::peer_address::{PEER_PORT, PeerAddress};
 pub(crate) struct Place {
     /// The given or stored name. `None` selects the advertised host.
     pub(crate) name: Option<NodeName>,
+    /// True if the name comes from the data directory, which may be on another machine by now.
+    pub(crate) is_name_stored: bool,
     /// The address for other nodes, as `host:port`. `None` if the node must search for it.
     pub(crate) advertise_peer: Option<String>,
     pub(crate) seeds: Vec<PeerAddress>,
@@ -35,6 +37,7 @@ impl Place {
     pub(super) fn new(settings: &Settings, join_token: Option<&str>) -> Result<Self, Failure> {
         let mut place = Self {
             name: name(settings)?,
+            is_name_stored: settings.is_name_stored,
             seeds: settings.seeds.clone().unwrap_or_default(),
             peer_port: peer_port(settings),
             bootstraps: settings.found.unwrap_or_default(),
@@ -42,7 +45,9 @@ impl Place {
         };
         if !has_deprecated_flags(settings) {
             check_seeded(settings)?;
-            place.advertise_peer = known_address(settings)?.map(|found| found.to_string());
+            if settings.advertise_peer.is_some() || !place.may_have_moved() {
+                place.advertise_peer = known_address(settings)?.map(|found| found.to_string());
+            }
         } else if let Some(members) = &settings.join {
             place.join = Some(join_config(members, join_token, settings)?);
             place.advertise_peer = Some(joiner_address(settings)?);
@@ -54,6 +59,13 @@ impl Place {
             place.advertise_peer = settings.advertise_peer.clone().or(Some(listed));
         }
         Ok(place)
+    }
+
+    /// Returns `true` if only a lookup can tell whether the name still belongs to this machine.
+    fn may_have_moved(&self) -> bool {
+        let port = self.peer_port;
+        let is_remote = |host| PeerAddress { host, port }.loopback().is_none();
+        self.is_name_stored && self.name.clone().is_some_and(is_remote)
     }
 
     /// Returns `true` if the node finds its cluster through its seeds alone.

@@ -58,6 +58,7 @@ async fn the_address_is_a_seed_or_the_name_or_an_admitted_name() {
         let search = Search {
             seeds: &list(seeds),
             name: names.first(),
+            is_name_stored: false,
             port: 9,
             listen: &list(listen),
             connector: &Dns { is_up },
@@ -78,6 +79,7 @@ async fn a_node_waits_for_dns() {
     let search = Search {
         seeds: &list("here there"),
         name: None,
+        is_name_stored: false,
         port: 9,
         listen: &[],
         connector: &dns,
@@ -87,4 +89,41 @@ async fn a_node_waits_for_dns() {
         |_| dns.is_up.store(true, Ordering::Relaxed),
     );
     assert_eq!(found.await.unwrap().to_string(), "here:7610");
+}
+
+#[tokio::test]
+async fn a_stored_name_of_another_machine_is_never_advertised() {
+    for (seeds, name, expected) in [
+        ("here:1 here2 there", "here", "here:1"),
+        ("there", "here", "here:9"),
+        ("unknown:1 there", "unknown", "unknown:1"),
+        // The seeds have exchanged their addresses, or the host was renamed.
+        ("there here", "there", "here:7610"),
+        ("there here", "unknown", "here:7610"),
+        // Clones, with their own seeds and with the seeds of the original.
+        ("here", "there", "--name there"),
+        ("there there2", "there", "--name there"),
+    ] {
+        let is_up = AtomicBool::new(true);
+        let names = list(name);
+        let search = Search {
+            seeds: &list(seeds),
+            name: names.first(),
+            is_name_stored: true,
+            port: 9,
+            listen: &[],
+            connector: &Dns { is_up },
+        };
+        let outcome = search.attempt(&async || Vec::new()).await.unwrap();
+        let outcome = outcome.map_or_else(|reason| reason, |address| address.to_string());
+        assert!(outcome.contains(expected), "{seeds}, {name}: {outcome}");
+    }
+}
+
+#[test]
+fn an_address_that_can_be_bound_need_not_be_assigned() {
+    assert!(is_assigned([127, 9, 8, 7].into()));
+    // Linux lets every process bind to a multicast address.
+    assert!(!is_assigned([224, 0, 0, 1].into()));
+    assert!(!is_assigned([203, 0, 113, 7].into()));
 }
