@@ -1,6 +1,7 @@
 //! S3-compatible object storage. The `AWS_*` variables configure the endpoint and the credentials.
 
 mod error;
+mod listing;
 mod transport;
 
 use std::io;
@@ -110,11 +111,18 @@ impl Bucket {
         }
     }
 
-    /// Returns up to `bytes` bytes from the start of an object, or `None` if it does not exist.
-    pub(super) fn read_start(&self, url: &Path, bytes: usize) -> Result<Option<Bytes>, Failure> {
+    /// Returns up to `bytes` bytes from the start of an object. The inner error concerns only this
+    /// object: it was deleted, is archived, or is encrypted with another key.
+    pub(super) fn read_start(
+        &self,
+        url: &Path,
+        bytes: usize,
+    ) -> Result<io::Result<Bytes>, Failure> {
         match self.read(&object_key(url)?, 0, bytes) {
-            Ok((start, _)) => Ok(Some(start)),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Ok((start, _)) => Ok(Ok(start)),
+            Err(error) if error::concerns_one_object(&error) => {
+                Ok(Err(io::Error::other(failed("read", url, &error).message)))
+            }
             Err(error) => Err(failed("read", url, &error)),
         }
     }

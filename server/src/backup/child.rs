@@ -83,7 +83,7 @@ fn run(
 
 /// Reads a backup from stdin and saves it as `path`. Then deletes the cluster's older backups in
 /// that directory until `keep` remain. Fails on an I/O error or an invalid backup; if the backup
-/// was not saved, nothing is deleted.
+/// was not saved, or `keep` is 0, nothing is deleted.
 pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
     let mut stdin = io::stdin().lock();
     let chunks = std::iter::from_fn(|| {
@@ -94,6 +94,9 @@ pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
     });
     let store = Store::of(path)?;
     let saved = store.save(path, chunks)?;
+    if keep == 0 {
+        return Ok(ExitCode::SUCCESS);
+    }
     let bytes = saved.bytes().map_err(|error| incomplete(&error))?;
     let retention = Retention {
         dir: path.parent().unwrap_or(Path::new(".")),
@@ -103,7 +106,7 @@ pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
         .delete_old(&store, (path, bytes), keep)
         .map_err(|failure| {
             Failure::new(format!("cannot delete old backups: {}", failure.message)).hint(
-                "the new backup was written; check that the node may list, read and delete backups",
+                "the new backup was written; check that the node may list, read and delete backups, or set --backup-keep 0",
             )
         })?;
     Ok(ExitCode::SUCCESS)

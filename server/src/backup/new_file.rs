@@ -110,5 +110,5 @@ pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::new(format!("cannot write {}: {error}", path.display()))
-        .hint("check that the directory exists, is writable and has free space")
+        .hint(crate::unwritable::hint(error))
 }

@@ -62,12 +62,14 @@ impl Retention<'_> {
     ) -> Result<(), Failure> {
         let files = store.list(self.dir)?;
         let (new, others): (Vec<_>, Vec<_>) = files.iter().partition(|file| file.path == saved);
-        if !new.iter().any(|file| file.bytes == saved_bytes) {
+        let Some(new) = new.iter().find(|file| file.bytes == saved_bytes) else {
             let saved = saved.display();
             return Err(Failure::new(format!(
                 "{saved} was written, but is missing or incomplete"
             )));
-        }
+        };
+        // Unreadable files are skipped below, which must not hide that no file can be read.
+        (store.header(new)?).map_err(|error| Failure::new(error.to_string()))?;
         let mut old = Vec::new();
         for file in &others {
             if let Some(header) = self.own_header(store, file)? {
@@ -81,11 +83,13 @@ impl Retention<'_> {
         let unfinished = others
             .iter()
             .filter(|file| ending(file) == Some(&unfinished));
-        let mut paths = old
+        let paths = old
             .iter()
             .map(|(_, path)| *path)
             .chain(unfinished.map(|file| &file.path));
-        paths.try_for_each(|path| store.delete(path))
+        // One file that cannot be deleted must not keep the others.
+        let deleted: Vec<_> = paths.map(|path| store.delete(path)).collect();
+        deleted.into_iter().collect()
     }
 
     /// Returns the header of `file` if it is a scheduled backup of this cluster.

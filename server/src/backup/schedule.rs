@@ -4,7 +4,6 @@
 //! interval in which it does not lead. So the leader knows the newest backup in a shared directory
 //! or a bucket, whichever node saved it, and a follower with wrong settings is reported early.
 
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -27,6 +26,8 @@ const EVERY_MAX: Duration = Duration::from_hours(24 * 3_650);
 const KEEP: u32 = 48;
 /// Delay before the first backup. It is short, so that a misconfiguration shows up early.
 const FIRST_AFTER: Duration = Duration::from_mins(1);
+/// Delay after a failed attempt. It doubles with each further failure, up to the interval.
+const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// Timeout of one backup, unless the backup interval is shorter.
 const SAVE_TIMEOUT: Duration = Duration::from_mins(10);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,6 +38,7 @@ pub(crate) type Every = AtLeast<60>;
 pub(crate) struct Schedule {
     dir: PathBuf,
     every: Duration,
+    /// 0 turns retention off.
     keep: usize,
 }
 
@@ -44,7 +46,7 @@ impl Schedule {
     pub(crate) fn new(
         dir: Option<PathBuf>,
         every: Option<Every>,
-        keep: Option<NonZeroU32>,
+        keep: Option<u32>,
     ) -> Result<Option<Self>, Failure> {
         let Some(dir) = dir else {
             if every.is_some() || keep.is_some() {
@@ -54,7 +56,7 @@ impl Schedule {
             return Ok(None);
         };
         bucket::parse(&dir)?;
-        let keep = keep.map_or(KEEP, NonZeroU32::get);
+        let keep = keep.unwrap_or(KEEP);
         Ok(Some(Self {
             dir,
             every: every.map_or(EVERY, |every| every.0),
@@ -62,7 +64,16 @@ impl Schedule {
         }))
     }
 
-    /// Runs until the node stops. A failed backup is logged and counted, but not retried early.
+    /// Returns the time until the next attempt, after this many `failures` in a row.
+    fn pause(&self, failures: u32) -> Duration {
+        let every = self.every.min(EVERY_MAX);
+        match failures.checked_sub(1) {
+            Some(retries) => every.min(RETRY_AFTER * 2_u32.saturating_pow(retries)),
+            None => every,
+        }
+    }
+
+    /// Runs until the node stops. A failed backup is logged, counted and retried.
     pub(crate) async fn run(self, node: Node, gauges: Arc<Gauges>) {
         let worker = Worker::new();
         let report = |result: Result<(), Failure>| {
@@ -71,7 +82,7 @@ impl Schedule {
             tracing::warn!(
                 dir = %self.dir.display(), error = %failure.message,
                 "scheduled backup failed; hint: {}",
-                failure.hint.as_deref().unwrap_or("the next backup runs as scheduled")
+                failure.hint.as_deref().unwrap_or("the node tries again by itself")
             );
         };
         gauges.set_backup_interval(self.every);
@@ -79,6 +90,7 @@ impl Schedule {
         // If the scan failed, the stale-backup alert counts from now.
         gauges.expect_backups_since(SystemTime::now());
         let (mut due, mut led_term) = (Instant::now() + FIRST_AFTER.min(self.every), 0);
+        let mut failures = 0;
         loop {
             let is_due = tokio::select! {
                 biased;
@@ -88,14 +100,16 @@ impl Schedule {
                     false
                 }
             };
-            if is_due && node.status().role == Role::Leader {
-                report(self.save(&node, &worker, Arc::clone(&gauges)).await);
+            let result = if is_due && node.status().role == Role::Leader {
+                self.save(&node, &worker, Arc::clone(&gauges)).await
             } else {
-                report(self.scan(&node, &worker, &gauges).await);
-            }
+                self.scan(&node, &worker, &gauges).await
+            };
             if is_due {
-                due = Instant::now() + self.every.min(EVERY_MAX);
+                failures = if result.is_ok() { 0 } else { failures + 1 };
+                due = Instant::now() + self.pause(failures);
             }
+            report(result);
         }
     }
 
@@ -198,5 +212,14 @@ mod tests {
         assert!(Schedule::new(None, Some(every), None).is_err());
         assert!(Schedule::new(None, None, None).unwrap().is_none());
         assert!("10s".parse::<Every>().is_err());
+    }
+
+    #[test]
+    fn retries_back_off_to_the_interval() {
+        let schedule = Schedule::new(Some("dir".into()), None, None)
+            .unwrap()
+            .unwrap();
+        let seconds = [0, 1, 2, 8, 9, u32::MAX].map(|failures| schedule.pause(failures).as_secs());
+        assert_eq!(seconds, [3_600, 15, 30, 1_920, 3_600, 3_600]);
     }
 }

@@ -81,9 +81,8 @@ impl Store {
             // S3 refuses every range of an empty object.
             Some(_) if entry.bytes == 0 => BackupFile::from_bytes(Vec::new()),
             Some(bucket) => match bucket.read_start(&entry.path, HEADER_BYTES_MAX)? {
-                Some(start) => BackupFile::from_bytes(start.into()),
-                // The leader has deleted it since the listing.
-                None => Err(io::Error::from(io::ErrorKind::NotFound).into()),
+                Ok(start) => BackupFile::from_bytes(start.into()),
+                Err(error) => Err(error.into()),
             },
         };
         Ok(backup.map(|backup| backup.header().clone()))

@@ -17,6 +17,7 @@ const HINTS: &[(&str, &str)] = &[
     ("invalid peer certificate", "if the server has a private CA, set AWS_CA_BUNDLE to the CA's PEM file"),
     ("NoSuchBucket", "create the bucket, or correct its name: Evermind does not create buckets"),
     ("NoSuchKey", "`evermind backup list s3://BUCKET/PREFIX` shows the existing backups"),
+    ("InvalidObjectState", "the object is in an archive storage class: restore it in the bucket first"),
     ("RequestTimeTooSkewed", "correct this machine's clock"),
     ("AuthorizationHeaderMalformed", REGION),
     ("redirect", REGION),
@@ -34,6 +35,13 @@ pub(super) fn failed(verb: &str, url: &Path, error: &dyn Display) -> Failure {
         |(_, hint)| hint,
     );
     Failure::new(format!("cannot {verb} {}: {why}", url.display())).hint(hint)
+}
+
+/// Returns `true` if the server refused to read an object, and may still read others.
+pub(super) fn concerns_one_object(error: &object_store::Error) -> bool {
+    use object_store::Error::{NotFound, PermissionDenied};
+    matches!(error, NotFound { .. } | PermissionDenied { .. })
+        || error.to_string().contains("400 Bad Request")
 }
 
 /// Keeps only the code and the message of the server's response. The rest may quote the request,

@@ -22,6 +22,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
+use super::listing;
+
 /// The largest response body. A part of a backup has 8 MiB, and a page of a listing under 2 MiB.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
@@ -92,13 +94,19 @@ struct Service {
 
 impl Service {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, AnyError> {
+        let query = request.uri().query().unwrap_or_default();
+        let is_listing = query.split('&').any(|pair| pair == "list-type=2");
         let (mut head, body) = self.client.request(request).await?.into_parts();
         // `rclone serve s3` sends a range with status 200, which `object_store` would refuse.
         if head.status == StatusCode::OK && head.headers.contains_key(CONTENT_RANGE) {
             head.status = StatusCode::PARTIAL_CONTENT;
         }
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await?;
-        Ok(HttpResponse::from_parts(head, body.to_bytes().into()))
+        let mut body = body.to_bytes();
+        if is_listing {
+            body = listing::without_unusable_keys(&String::from_utf8_lossy(&body)).into();
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
     }
 }
 
