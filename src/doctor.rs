@@ -22,8 +22,8 @@ use crate::cli::status_connection::StatusConnection;
 /// Diagnose cluster and node problems, and suggest fixes
 ///
 /// Queries every node with the admin token or an API key, and compares the responses. On a node's
-/// machine, --config or the node's variables add checks of its disk, resource limits and
-/// certificate. The only change made is a small temporary file in the data directory.
+/// machine, --config or the node's variables add checks of its settings, disk, resource limits
+/// and certificate. The only change made is a small temporary file in the data directory.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes (as for Nagios plugins):\n  0  all checks passed\n  1  warnings\n  2  errors, or invalid arguments"
@@ -52,6 +52,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut findings = Vec::new();
     let node = LocalNode::read(args.config.as_deref())?;
     let data_dir = args.data_dir.as_ref().or(node.data_dir.as_ref());
+    if node.is_configured {
+        findings.push(machine::settings(
+            args.config.as_deref(),
+            args.data_dir.as_deref(),
+        ));
+    }
     if let Some(dir) = data_dir {
         findings.extend(machine::check(dir));
     }

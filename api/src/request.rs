@@ -6,6 +6,7 @@ pub(crate) mod connection;
 pub(crate) mod extract;
 #[cfg(test)]
 pub(crate) mod parameters;
+pub(crate) mod policy;
 pub(crate) mod respond;
 pub(crate) mod state;
 pub(crate) mod timeout;

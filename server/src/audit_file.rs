@@ -33,7 +33,7 @@ impl JsonLines {
                 "cannot open --audit-log {}: {error}",
                 path.display()
             ))
-            .hint("the directory must exist and be writable by this user"));
+            .hint(crate::unwritable::hint(&error)));
         }
         Ok(Self::start(path))
     }

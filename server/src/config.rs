@@ -1,5 +1,6 @@
 //! The validated configuration of a node. Nothing is opened before it is complete.
 
+pub(crate) mod check;
 mod initial_cluster;
 mod listen_address;
 mod local_node;
@@ -34,6 +35,9 @@ use evermind_process::exit::Failure;
 const GLOBAL_PREFIX: &str = "Evermind";
 const SECRET_BYTES_MIN: usize = 16;
 const LOG_LEVEL: &str = "info";
+
+/// Validates and normalises a URL the way that clients parse it.
+pub(crate) type ParseUrl = fn(&str) -> Result<String, String>;
 
 #[allow(clippy::struct_excessive_bools, reason = "independent on/off settings")]
 pub(crate) struct ServeConfig {
@@ -153,13 +157,10 @@ impl ServeConfig {
         &self,
         listen: SocketAddr,
         peer: &str,
-        parse_url: fn(&str) -> Result<String, String>,
+        parse_url: ParseUrl,
     ) -> Result<String, Failure> {
         match &self.advertise_http {
-            Some(url) => parse_url(url).map_err(|error| {
-                Failure::usage(format!("--advertise-http: {error}"))
-                    .hint("example: --advertise-http http://n1:7600")
-            }),
+            Some(url) => advertised_url(url, parse_url),
             // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess, and
             // the certificate of a node with seeds covers it.
             None if listen.ip().is_unspecified() || self.place.is_seeded() => {
@@ -170,6 +171,13 @@ impl ServeConfig {
             None => Ok(format!("{}://{listen}", self.scheme())),
         }
     }
+}
+
+fn advertised_url(url: &str, parse_url: ParseUrl) -> Result<String, Failure> {
+    parse_url(url).map_err(|error| {
+        Failure::usage(format!("--advertise-http: {error}"))
+            .hint("example: --advertise-http http://n1:7600")
+    })
 }
 
 /// Parses a cluster secret: one line, or two during a rotation.
@@ -259,8 +267,7 @@ fn admin_tokens(
 fn metrics_access(token: Option<&str>, listen: &ListenAddress) -> Result<MetricsAccess, Failure> {
     Ok(match token {
         Some(token) => MetricsAccess::Tokens(parse_tokens("metrics-token", token)?),
-        None if listen.is_loopback() => MetricsAccess::Open,
-        None => MetricsAccess::Off,
+        None => listen.metrics_without_token(),
     })
 }
 

@@ -9,43 +9,60 @@ use std::sync::Arc;
 use evermind_process::escape;
 use evermind_process::exit::Failure;
 use evermind_process::stderr::Stderr;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Registry, reload};
 
 use self::log_writer::LogWriter;
 use crate::settings::LogFormat;
 
-pub(crate) fn start(format: LogFormat, level: &str) -> Result<(), Failure> {
+/// The level of the running log.
+pub(crate) struct LogLevel(reload::Handle<EnvFilter, Registry>);
+
+impl LogLevel {
+    pub(crate) fn set(&self, level: &str) -> Result<(), Failure> {
+        let changed = self.0.reload(filter(level)?);
+        changed.map_err(|error| Failure::caused_by("cannot change the log level", &error))
+    }
+}
+
+/// Parses the value of `--log-level`.
+pub(crate) fn filter(level: &str) -> Result<EnvFilter, Failure> {
     // `EnvFilter` would take a mistyped level for a module name and silence everything else.
     if !level.contains(['=', ',']) && level.parse::<LevelFilter>().is_err() {
         return Err(Failure::usage(format!("invalid --log-level {level:?}"))
             .hint("use off, error, warn, info, debug or trace; or, for example, info,evermind_raft=debug"));
     }
-    let filter = EnvFilter::try_new(quiet_openraft(level)).map_err(|error| {
+    EnvFilter::try_new(quiet_openraft(level)).map_err(|error| {
         Failure::usage(format!("invalid --log-level {level:?}: {error}"))
             .hint("example: --log-level debug, or --log-level info,evermind_raft=debug")
-    })?;
-    let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        // A failed write must not cause another write.
-        .log_internal_errors(false);
+    })
+}
+
+pub(crate) fn start(format: LogFormat, level: &str) -> Result<LogLevel, Failure> {
+    let (filter, handle) = reload::Layer::new(filter(level)?);
+    let log = Registry::default().with(filter);
+    // A failed write must not cause another write.
+    let lines = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let failed = |error: &dyn fmt::Display| Failure::new(format!("cannot start logging: {error}"));
     let started = match format {
         LogFormat::Json => {
             let lines = lines.json().flatten_event(true);
             let writer = LogWriter::start(EscapedJson(Stderr)).map_err(|error| failed(&error))?;
-            lines.with_writer(Arc::new(writer)).try_init()
+            log.with(lines.with_writer(Arc::new(writer))).try_init()
         }
         LogFormat::Text => {
             let lines = lines.with_ansi(io::stderr().is_terminal());
             let lines = lines.fmt_fields(EscapedFields);
             let writer = LogWriter::start(Stderr).map_err(|error| failed(&error))?;
-            lines.with_writer(Arc::new(writer)).try_init()
+            log.with(lines.with_writer(Arc::new(writer))).try_init()
         }
     };
-    started.map_err(|error| failed(&error))
+    started.map_err(|error| failed(&error))?;
+    Ok(LogLevel(handle))
 }
 
 /// Escapes the message and fields of a text log line, but not its colour codes.

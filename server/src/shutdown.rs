@@ -29,7 +29,7 @@ impl StopSignals {
         let listen = |kind| {
             signal(kind).map_err(|e| Failure::new(format!("cannot listen for signals: {e}")))
         };
-        // By default these would terminate the process. SIGHUP reloads the TLS certificate.
+        // By default these would terminate the process. SIGHUP reloads settings and certificates.
         for kind in IGNORED {
             let _ = listen(kind())?;
         }

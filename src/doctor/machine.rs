@@ -1,4 +1,4 @@
-//! Local checks of a node: its disk, resource limits and certificate.
+//! Local checks of a node: its settings, disk, resource limits and certificate.
 
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use evermind_server::tls::{Certificate, Chain};
-use evermind_server::{connections_max, free_bytes};
+use evermind_server::{check_settings, connections_max, free_bytes};
 use evermind_storage::data_dir::DataDir;
 use evermind_storage::disk::RealDisk;
 use nix::sys::resource::{Resource, getrlimit};
@@ -33,6 +33,19 @@ pub(super) fn check(dir: &Path) -> Vec<Finding> {
     vec![identity(dir), room(dir), speed(dir), open_files(dir)]
 }
 
+pub(super) fn settings(file: Option<&Path>, data_dir: Option<&Path>) -> Finding {
+    const CHECK: &str = "settings";
+    const FLAGS: &str = "if the node also has flags, pass them to `evermind serve --check`";
+    let file = file.filter(|file| !file.as_os_str().is_empty());
+    match check_settings(file, data_dir, crate::serve::parse_url) {
+        Ok(()) => Finding::ok(CHECK, "valid"),
+        Err(failure) => {
+            let hint = failure.hint.map(|hint| hint + "; ").unwrap_or_default();
+            Finding::error(CHECK, failure.message, hint + FLAGS)
+        }
+    }
+}
+
 fn identity(dir: &Path) -> Finding {
     const CHECK: &str = "data";
     let shown = dir.display();
@@ -48,8 +61,8 @@ fn identity(dir: &Path) -> Finding {
             format!(
                 "{shown} is not initialised: the node is new, or its disk was lost or replaced"
             ),
-            "check --data-dir, and use findmnt to check that its disk is mounted. If the disk was lost, run `evermind cluster token` on another \
-             machine, then start this node with `evermind serve --join HOST:PORT --join-token-file FILE` to replace the lost member",
+            "check --data-dir, and use findmnt to check that its disk is mounted. If the disk was lost, check with `evermind cluster` that \
+             the other nodes have a leader, start this node as always, and run `evermind cluster wait`",
         ),
         Err(error) => {
             let hint = error.hint();
@@ -269,7 +282,7 @@ mod tests {
         let findings = check(dir.path());
         assert_eq!(findings[0].severity, Severity::Error);
         let hint = findings[0].mend.as_deref().unwrap();
-        assert!(hint.contains("evermind cluster token"), "{hint}");
+        assert!(hint.contains("evermind cluster wait"), "{hint}");
         // The measurement left nothing behind.
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         let gone = check("/no/such/place".as_ref());

@@ -117,6 +117,10 @@ impl LicenceRate {
         }
     }
 
+    pub(crate) fn per_second(&self) -> NonZeroU32 {
+        self.requests.per_second
+    }
+
     /// Counts a request, or refuses it with 429.
     pub(crate) fn check(&self, licence: LicenceId, purpose: Purpose) -> Result<(), Problem> {
         let rate = match purpose {

@@ -112,6 +112,10 @@ impl AdminTokens {
         Ok(Self(tokens))
     }
 
+    pub(crate) fn contains(&self, hash: &KeyHash) -> bool {
+        self.0.iter().any(|(_, token)| token == hash)
+    }
+
     /// Returns the name of a token. Compares hashes, so that timing reveals nothing about the
     /// tokens.
     pub(crate) fn name_of(&self, text: &[u8]) -> Option<&Arc<str>> {

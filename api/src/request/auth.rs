@@ -100,9 +100,7 @@ pub(crate) async fn authenticate<B: Backend>(
     // 3. Apply the limits of the licence, before the body is read: a request that never sends its
     //    body counts too.
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
-    if let Some(rate) = &state.licence_rate {
-        rate.check(caller.licence, purpose).inspect_err(note)?;
-    }
+    (state.policy.check_rate(caller.licence, purpose)).inspect_err(note)?;
     let now_ms = state.wall_ms();
     if caller
         .terms
@@ -155,6 +153,14 @@ pub(crate) fn check_key<B: Backend>(state: &AppState<B>, key: KeyId) -> Result<(
     Ok(checked.unwrap_or(Err(Refusal::Unauthorized))?)
 }
 
+/// Fails if the admin token with this hash has been removed by a reload.
+pub(crate) fn check_operator<B>(state: &AppState<B>, token: &KeyHash) -> Result<(), Problem> {
+    match state.policy.admin_tokens() {
+        Some(tokens) if tokens.contains(token) => Ok(()),
+        _ => Err(unauthorized("the admin token was removed")),
+    }
+}
+
 /// Returns the prefix of the caller's API key; empty if it has none. A response must not contain
 /// any lock key outside this prefix.
 pub(crate) fn prefix_of(caller: &FoundKey) -> &str {
@@ -171,8 +177,13 @@ pub(crate) fn authenticate_operator<B>(
     headers: &HeaderMap,
     connection: &ClientConnection,
 ) -> Result<Arc<str>, Problem> {
-    let tokens = state.admin_tokens.as_ref();
-    let name = check_admin_token(tokens, &state.address_rate, headers, connection.address)?;
+    let tokens = state.policy.admin_tokens();
+    let name = check_admin_token(
+        tokens.as_ref(),
+        &state.address_rate,
+        headers,
+        connection.address,
+    )?;
     connection.accept_key().map(|()| name)
 }
 

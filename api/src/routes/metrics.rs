@@ -31,7 +31,7 @@ pub(crate) async fn show<B: Backend>(
     Extension(connection): Extension<ClientConnection>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
-    match &state.metrics_access {
+    match state.policy.metrics() {
         MetricsAccess::Open if is_local(&headers) => {}
         MetricsAccess::Open => {
             return Err(Problem::new(

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
+use evermind_api::MetricsAccess;
 use evermind_process::exit::Failure;
 
 /// An address to listen on. Its host name is resolved only once, so that the check of the security
@@ -72,6 +73,15 @@ impl ListenAddress {
             text,
             is_default: false,
         })
+    }
+
+    /// Returns the access to `/metrics` at this address for a node without a metrics token.
+    pub(crate) fn metrics_without_token(&self) -> MetricsAccess {
+        if self.is_loopback() {
+            MetricsAccess::Open
+        } else {
+            MetricsAccess::Off
+        }
     }
 
     pub(super) fn is_loopback(&self) -> bool {

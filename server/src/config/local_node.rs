@@ -13,6 +13,8 @@ use crate::tls::{Issuer, Source};
 /// The parts of a node's settings that a health check or a diagnosis needs.
 #[derive(Debug)]
 pub struct LocalNode {
+    /// True if there is a TOML file, or a variable with the seeds.
+    pub is_configured: bool,
     /// The node's HTTP listen address, as `host:port`. `None` if no setting describes a node.
     pub listen: Option<String>,
     /// The node's data directory.
@@ -40,6 +42,7 @@ impl LocalNode {
             _ => None,
         };
         Ok(Self {
+            is_configured: is_node,
             listen: settings.listen.or(is_node.then(|| default.to_string())),
             data_dir: settings.data_dir,
             tls_cert: settings.tls_cert,

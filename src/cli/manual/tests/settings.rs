@@ -20,7 +20,8 @@ const TOPICS: [(&str, &str); 8] = [
 pub(super) fn page(cli: &Command) -> Vec<String> {
     let (mut page, mut topics) = (Vec::new(), TOPICS.into_iter().peekable());
     let serve = cli.find_subcommand("serve").unwrap();
-    for arg in arguments(serve).filter(|arg| arg.get_id() != "config") {
+    let is_setting = |arg: &&Arg| !["config", "check"].contains(&arg.get_id().as_str());
+    for arg in arguments(serve).filter(is_setting) {
         let key = arg.get_long().unwrap();
         if let Some((_, title)) = topics.next_if(|(first, _)| *first == key) {
             page.push(format!("## {title}"));

@@ -1,0 +1,79 @@
+//! The validation that a start, a reload, `serve --check` and `doctor` share. It writes nothing,
+//! locks nothing and binds no port, so it works beside a running node.
+
+use std::io;
+use std::path::Path;
+
+use evermind_process::exit::Failure;
+use evermind_storage::data_dir::{DataDir, DataDirError};
+use evermind_storage::disk::RealDisk;
+use nix::unistd::{AccessFlags, access};
+
+use super::{ParseUrl, ServeConfig, advertised_url};
+use crate::settings::{Settings, layers};
+use crate::tls::Credentials;
+use crate::{logging, older_copy, unwritable};
+
+/// Validates the settings, and the secrets and certificates that they name.
+pub(crate) fn validate(
+    mut settings: Settings,
+    parse_url: ParseUrl,
+) -> Result<ServeConfig, Failure> {
+    settings.read_data_dir();
+    let config = ServeConfig::new(settings)?;
+    logging::filter(&config.log_level)?;
+    if let Some(url) = &config.advertise_http {
+        advertised_url(url, parse_url)?;
+    }
+    older_copy::check(&config.data_dir)?;
+    config.tls.clone().map(Credentials::open).transpose()?;
+    Ok(config)
+}
+
+/// Validates the settings, and looks for the errors that a start would meet in opening its files.
+pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Failure> {
+    let config = validate(settings, parse_url)?;
+    // A start creates all parents of the data directory, but none of the audit log.
+    writable("--data-dir", &config.data_dir, usize::MAX)?;
+    if let Some(file) = &config.audit_log {
+        writable("--audit-log", file, 1)?;
+    }
+    let stored = DataDir::name_of(&RealDisk, &config.data_dir);
+    let error = match (stored, config.place.name) {
+        (Err(error), _) => error,
+        (Ok(Some(found)), Some(wanted)) if found != wanted => DataDirError::OtherName {
+            path: config.data_dir,
+            found,
+            wanted,
+        },
+        _ => return Ok(()),
+    };
+    Err(Failure {
+        hint: error.hint(),
+        ..Failure::caused_by("cannot use --data-dir", &error)
+    })
+}
+
+/// Checks a node's TOML `file` and its environment variables, as `evermind serve --check` does.
+/// `data_dir` overrides both, and `parse_url` validates `--advertise-http`. Changes nothing.
+pub fn check_settings(
+    file: Option<&Path>,
+    data_dir: Option<&Path>,
+    parse_url: ParseUrl,
+) -> Result<(), Failure> {
+    let mut settings = layers::file_and_variables(file)?;
+    settings.data_dir = data_dir.map(Path::to_owned).or(settings.data_dir);
+    dry_run(settings, parse_url)
+}
+
+/// Checks that this user may write `path`, of which the last `missing_max` parts need not exist.
+fn writable(flag: &str, path: &Path, missing_max: usize) -> Result<(), Failure> {
+    let anchored = Path::new(".").join(path);
+    let mut candidates = anchored.ancestors().take(missing_max.saturating_add(1));
+    let existing = candidates.find(|path| path.exists()).unwrap_or(path);
+    access(existing, AccessFlags::W_OK).map_err(|errno| {
+        let error = io::Error::from(errno);
+        Failure::new(format!("cannot write {flag} {}: {error}", path.display()))
+            .hint(unwritable::hint(&error))
+    })
+}
