@@ -308,6 +308,7 @@ impl Backend for Fake {
             timing: "lan",
             hold_off: Duration::ZERO,
             date_ms: 0,
+            ancestors: Vec::new(),
             disk_stalled: false,
         };
         NodeStatus {

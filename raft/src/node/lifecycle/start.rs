@@ -82,20 +82,16 @@ impl Node {
         let id = dir.node();
         let table = storage.state_machine.handle();
         check_certificate(&config, id, table.read(|t| t.member_name(id).cloned()))?;
-        let is_drill = table.read(|table| table.lineage().is_drill);
-        if is_drill {
-            isolate(&mut config);
-        }
+        let is_drill = isolate_drill(&table, &mut config);
         let is_restored = is_restored(&table, storage.last);
         let addresses = first_addresses(&config, &dir, joined);
         let (state, queue) = node_state(&dir, &environment, timing, table, addresses.clone());
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
-        let histories = storage.histories;
         let admission = PeerAdmission {
             state: Arc::clone(&state),
-            histories: Arc::clone(&histories),
+            histories: Arc::clone(&storage.histories),
             configured: config.initial_cluster.keys().copied().collect(),
         };
         let identity = identity(&config, &dir, storage.last);
@@ -112,7 +108,7 @@ impl Node {
             raft: raft.clone(),
             snapshots: Arc::clone(&snapshots),
             endpoint: Arc::clone(&endpoint),
-            histories: Arc::clone(&histories),
+            histories: Arc::clone(&storage.histories),
             own: Arc::clone(&own),
         });
         let bootstrap = bootstrap(&config, &dir);
@@ -126,9 +122,8 @@ impl Node {
             configured: config.seeds,
             join: config.join.map(|join| join.members).unwrap_or_default(),
         };
-        seeds
-            .check_at_start(&*environment.disk, dir.path(), is_restored, &config.waiting)
-            .await?;
+        let check = seeds.check_at_start(&*environment.disk, &dir, is_restored, &config.waiting);
+        check.await?;
         raft.run();
         let configured = config.initial_cluster.into_keys().collect();
         finish_bootstrap(&raft, &storage.log, configured, &mut dir, &environment).await?;
@@ -138,13 +133,17 @@ impl Node {
         let shared = || (Arc::clone(&state), raft.clone(), peers.clone());
         let read_barrier = ReadBarrier::start(Arc::clone(&state), raft.clone(), peers.clone());
         let is_caught_up = Arc::new(AtomicBool::new(false));
-        start_cluster_tasks(&background, shared(), terms);
-        start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
+        start_cluster_tasks(&background, shared(), terms, queue);
+        start_peer_tasks(
+            &background,
+            &state,
+            &peers,
+            &storage.histories,
+            &storage.log,
+        );
         background.spawn(seeds.run());
         let endpoint = Arc::clone(peers.endpoint());
         background.spawn(own_name::run(Arc::clone(&state), endpoint, config.name));
-        let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
-        background.spawn(proposer);
         let leader_tasks =
             LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
         background.spawn(leader_tasks.run());
@@ -166,7 +165,7 @@ impl Node {
                 state,
                 raft,
                 peers,
-                histories,
+                histories: storage.histories,
                 read_barrier,
                 is_caught_up,
                 timing: timing.profile,
@@ -187,13 +186,18 @@ impl Node {
 }
 
 /// Removes all addresses of other nodes from the settings of a drill.
-fn isolate(config: &mut NodeConfig) {
+/// Returns `false` for any other cluster.
+fn isolate_drill(table: &StateMachineHandle, config: &mut NodeConfig) -> bool {
+    if !table.read(|table| table.lineage().is_drill) {
+        return false;
+    }
     tracing::warn!(
         "this cluster is a drill: it has no peers, and refuses the API keys of its backup"
     );
     config.seeds.clear();
     config.initial_cluster.clear();
     config.join = None;
+    true
 }
 
 /// Returns `true` if the node was restored and has not served yet. `last` is its last log entry.
@@ -290,7 +294,10 @@ fn start_cluster_tasks(
     background: &BackgroundTasks,
     (state, raft, peers): (Arc<NodeState>, Raft, PeerClient),
     terms: members::Terms,
+    queue: ProposerQueue,
 ) {
+    let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
+    background.spawn(proposer);
     let members::Terms {
         timing, preference, ..
     } = terms;

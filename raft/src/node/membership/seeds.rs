@@ -4,12 +4,11 @@
 //! After a recovery, the old nodes may come back and still form a majority. A cluster
 //! supersedes only its ancestors: see [`supersedes`].
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::table::LockTable;
-use evermind_storage::data_dir::{ClusterId, DataDirError, LocalMember, Mark};
+use evermind_storage::data_dir::{ClusterId, DataDir, DataDirError, LocalMember, Mark};
 use evermind_storage::disk::Disk;
 use tokio::time::{Instant, sleep};
 
@@ -99,7 +98,7 @@ impl Seeds {
     pub(crate) async fn check_at_start(
         &self,
         disk: &dyn Disk,
-        path: &Path,
+        dir: &DataDir,
         is_restored: bool,
         waiting: &Waiting,
     ) -> Result<(), DataDirError> {
@@ -110,8 +109,8 @@ impl Seeds {
         loop {
             if let Err(reason) = self.survey(true).await {
                 tracing::error!("{reason}");
-                Mark::Superseded.write(disk, path)?;
-                let marker = Mark::Superseded.path_in(path);
+                Mark::Superseded.write(disk, dir.path())?;
+                let marker = Mark::Superseded.path_in(dir.path());
                 return Err(DataDirError::Superseded { marker });
             }
             evermind_lock::mutant!(RestoreIgnoresSeeds: return Ok(()));

@@ -19,6 +19,7 @@ fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, Clust
         timing: "lan",
         hold_off: std::time::Duration::ZERO,
         date_ms: 0,
+        ancestors: Vec::new(),
         disk_stalled: false,
     };
     (id, 1, status)

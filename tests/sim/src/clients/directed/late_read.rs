@@ -29,8 +29,8 @@ pub async fn check(clients: Clients, leader: HostId, follower: HostId) -> Result
     let mut latency_us = (DELAY_US, DELAY_US);
     let mut swap = || {
         clients.net.change(leader, follower, |link| {
-            std::mem::swap(&mut link.latency_us, &mut latency_us)
-        })
+            std::mem::swap(&mut link.latency_us, &mut latency_us);
+        });
     };
     swap();
     let acquire = json!({"key": "late", "lease": 2_000, "owner": "the-writer"});
