@@ -24,10 +24,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Ok(());
     };
     let connect: Command = serde_json::from_str(&line)?;
-    let driver = Arc::new(Driver::new(Client::new(
-        &connect.endpoints,
-        &connect.api_key,
-    )?));
+    let mut client = Client::new(&connect.endpoints, &connect.api_key)?;
+    // The fault matrix uses TLS.
+    if let Some(file) = std::env::var_os("EVERMIND_CA_FILE") {
+        client = client.with_ca(&std::fs::read(file)?)?;
+    }
+    let driver = Arc::new(Driver::new(client));
     report(&connect.id, "ok", json!({ "batches": true }));
 
     // Each command holds a sender until it has finished.

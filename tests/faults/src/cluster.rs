@@ -1,4 +1,8 @@
-//! The three nodes of a run, with their disks, network and clocks.
+//! The nodes of a run, with their disks, network and clocks.
+//!
+//! A node is addressed by its id at the bootstrap, also after it has rejoined under a new id.
+
+mod deployment;
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,7 +11,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use evermind_harness::client::Client;
-use evermind_harness::cluster::{NODES, Secrets, Serve, serve_arguments};
+use evermind_harness::cluster::NODES;
 use evermind_harness::http::{Answer, Connection, Request};
 use evermind_harness::ports::Ports;
 use evermind_harness::process::{EVERMIND, NodeProcess, stripped};
@@ -15,6 +19,7 @@ use evermind_harness::until::until;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use self::deployment::{Deployment, Machine};
 use crate::setup::{Clocks, RATES, Setup};
 use crate::system::image::Images;
 use crate::system::lan::Lan;
@@ -25,7 +30,7 @@ const LEADER_WITHIN: Duration = Duration::from_secs(20);
 /// A running node answers a status request at once; a stopped one must not delay the row.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A cluster of three. Fields are dropped in order: processes before their disks and network.
+/// A cluster. Fields are dropped in order: processes before their disks and network.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) api_key: String,
@@ -37,8 +42,7 @@ pub(crate) struct Cluster {
     pub(crate) name_server: Option<NameServer>,
     /// The nodes' disks, if the row needs them.
     pub(crate) images: Option<Images>,
-    /// The nodes' addresses for peers, in the order of their ids.
-    peers: Vec<SocketAddr>,
+    pub(crate) deployment: Deployment,
     variables: Vec<(String, OsString)>,
     dir: PathBuf,
     _ports: Ports,
@@ -46,6 +50,8 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct View {
+    /// The current id of the node.
+    pub(crate) id: u64,
     pub(crate) leads: bool,
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
@@ -53,9 +59,8 @@ pub(crate) struct View {
 }
 
 impl Cluster {
-    /// Prepares the environment of three nodes in an empty directory, and starts none.
+    /// Prepares the environment of the nodes in an empty directory, and starts none.
     pub(crate) fn prepare(setup: &Setup, dir: &Path) -> Self {
-        let secrets = Secrets::write(dir);
         if setup.clocks == Clocks::Rates {
             for (id, rate) in RATES {
                 let text = format!("+0 x{rate}\n");
@@ -63,58 +68,34 @@ impl Cluster {
             }
         }
         let ports = Ports::reserve();
-        let lan = setup.network.then(|| Lan::create(ports.block()));
-        let images = setup.image_mib.map(|mib| Images::create(dir, mib));
-        let addresses = NODES.map(|id| match &lan {
-            Some(lan) => (lan.http(id), lan.peer(id)),
-            None => (loopback(&ports, id - 1), loopback(&ports, id + 2)),
-        });
+        let lan = setup
+            .network
+            .then(|| Lan::create(ports.block(), setup.voters));
+        let images = setup
+            .image_mib
+            .map(|mib| Images::create(dir, mib, setup.voters));
         let name_server = setup.dns.then(|| NameServer::start(ports.block(), dir));
-        let advertised = |id: u64, peer: SocketAddr| match name_server {
-            Some(_) => format!("n{id}.evermind.test:{}", peer.port()),
-            None => peer.to_string(),
-        };
-        let members: Vec<String> = NODES
-            .iter()
-            .zip(&addresses)
-            .map(|(id, (_, peer))| format!("{id}={}", advertised(*id, *peer)))
-            .collect();
-        let nodes = NODES
-            .iter()
-            .zip(addresses)
-            .map(|(id, (http, peer))| {
+        let machines = (1..=setup.voters).map(|id| machine(id, setup, lan.as_ref(), &ports));
+        let deployment = Deployment::create(setup, machines.collect(), dir);
+        let nodes = (1..)
+            .zip(&deployment.machines)
+            .map(|(id, machine)| {
                 let node_dir = dir.join(format!("node-{id}"));
                 std::fs::create_dir_all(&node_dir).expect("a directory for a node");
                 let data_dir = node_dir.join("data");
-                let mut arguments = serve_arguments(&Serve {
-                    id: *id,
-                    data_dir: &data_dir,
-                    http,
-                    peer,
-                    members: &members.join(","),
-                    dir,
-                });
-                let flag = arguments.iter().position(|word| word == "--advertise-peer");
-                arguments[flag.expect("every node has it") + 1] = advertised(*id, peer).into();
-                // These addresses are not loopback, although no other machine can reach them.
-                arguments.extend(["--insecure-http".into(), "--insecure-peers".into()]);
-                // Off loopback the metrics need a token. With this one, `get` can read them too.
-                arguments.extend(["--metrics-token-file".into(), dir.join("api-key").into()]);
-                if let Some(bytes) = setup.log_bytes_kept {
-                    arguments.extend(["--log-bytes-kept".into(), bytes.to_string().into()]);
-                }
+                let arguments = deployment.serve_arguments(machine, &data_dir);
                 let log = dir.join(format!("node-{id}.stderr"));
-                NodeProcess::new(*id, http, data_dir, log, arguments)
+                NodeProcess::new(id, machine.http, data_dir, log, arguments)
             })
             .collect();
         Self {
-            api_key: secrets.api_key,
-            admin_token: secrets.admin_token,
+            api_key: deployment.secrets.api_key.clone(),
+            admin_token: deployment.secrets.admin_token.clone(),
             nodes,
             lan,
             name_server,
             images,
-            peers: addresses.iter().map(|(_, peer)| *peer).collect(),
+            deployment,
             variables: setup.variables(dir),
             dir: dir.to_owned(),
             _ports: ports,
@@ -122,10 +103,19 @@ impl Cluster {
     }
 
     pub(crate) fn start(&self) {
-        for id in NODES {
+        for id in self.ids() {
             self.launch(id);
         }
+        self.deployment.bootstrap();
         self.await_ready();
+        for id in self.ids() {
+            let view = until("the node has the API key", READY_WITHIN, || self.view(id));
+            assert_eq!(view.id, id, "ids follow the order of the seeds");
+        }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<u64> {
+        self.nodes.iter().map(|node| node.id).collect()
     }
 
     /// Starts a stopped node on its data, without waiting for it.
@@ -157,7 +147,7 @@ impl Cluster {
 
     pub(crate) fn node(&self, id: u64) -> &NodeProcess {
         let found = self.nodes.iter().find(|node| node.id == id);
-        found.expect("nodes are 1, 2 and 3")
+        found.expect("a node of this cluster")
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -169,7 +159,7 @@ impl Cluster {
     }
 
     pub(crate) fn peer(&self, id: u64) -> SocketAddr {
-        self.peers[usize::try_from(id - 1).expect("nodes are 1, 2 and 3")]
+        self.deployment.machines[usize::try_from(id - 1).expect("a small id")].peer
     }
 
     pub(crate) fn client(&self, id: u64) -> Client {
@@ -224,15 +214,15 @@ impl Cluster {
         });
     }
 
-    /// The leader on which at least two of `ids` agree, itself included.
+    /// The leader on which a majority of the voters agree, all of them in `ids`.
     pub(crate) fn leader_among(&self, ids: &[u64]) -> u64 {
-        until("two nodes agree on a leader", LEADER_WITHIN, || {
+        until("a majority agrees on a leader", LEADER_WITHIN, || {
             self.leader_now(ids)
         })
     }
 
     pub(crate) fn leader(&self) -> u64 {
-        self.leader_among(&NODES)
+        self.leader_among(&self.ids())
     }
 
     fn leader_now(&self, ids: &[u64]) -> Option<u64> {
@@ -243,17 +233,17 @@ impl Cluster {
         let (head, of) = views.iter().find(|(_, view)| view.leads)?;
         let agree = views
             .iter()
-            .filter(|(_, view)| view.leader == Some(*head) && view.term == of.term);
-        (agree.count() >= 2).then_some(*head)
+            .filter(|(_, view)| view.leader == Some(of.id) && view.term == of.term);
+        (agree.count() > self.nodes.len() / 2).then_some(*head)
     }
 
     pub(crate) fn followers(&self) -> Vec<u64> {
         let leader = self.leader();
-        others(leader)
+        self.ids().into_iter().filter(|id| *id != leader).collect()
     }
 
     pub(crate) fn term(&self) -> u64 {
-        let views = NODES.iter().filter_map(|id| self.view(*id));
+        let views = self.ids().into_iter().filter_map(|id| self.view(id));
         views.map(|view| view.term).max().unwrap_or_default()
     }
 
@@ -264,6 +254,7 @@ impl Cluster {
         }
         let body: Value = answer.json();
         Some(View {
+            id: body["id"].as_u64()?,
             leads: body["role"] == "leader",
             leader: body["leader"].as_u64(),
             term: body["term"].as_u64()?,
@@ -289,11 +280,22 @@ impl Cluster {
     }
 }
 
+/// The other two nodes of a cluster of three.
 pub(crate) fn others(id: u64) -> Vec<u64> {
     NODES.into_iter().filter(|other| *other != id).collect()
 }
 
-fn loopback(ports: &Ports, offset: u64) -> SocketAddr {
-    let offset = u16::try_from(offset).expect("small");
-    (Ipv4Addr::LOCALHOST, ports.port(offset)).into()
+fn machine(id: u64, setup: &Setup, lan: Option<&Lan>, ports: &Ports) -> Machine {
+    let number = u8::try_from(id).expect("a small id");
+    // The host of a seed is the node's name. Without DNS, each node needs its own IP address.
+    let ip = Ipv4Addr::new(127, 0, 0, if setup.dns { 1 } else { number });
+    let loopback = |offset: u8| SocketAddr::from((ip, ports.port(offset.into())));
+    let http = lan.map_or_else(|| loopback(number), |lan| lan.http(id));
+    let peer = lan.map_or_else(|| loopback(10 + number), |lan| lan.peer(id));
+    let seed = if setup.dns {
+        format!("n{id}.evermind.test:{}", peer.port())
+    } else {
+        peer.to_string()
+    };
+    Machine { http, peer, seed }
 }

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use evermind_checker::history::{Op, Reply};
-use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 use fastrand::Rng;
 
@@ -104,7 +103,9 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn random_node(&self) -> u64 {
-        guard(&self.rng).choice(NODES).expect("there are nodes")
+        guard(&self.rng)
+            .choice(self.cluster.ids())
+            .expect("there are nodes")
     }
 
     pub(crate) fn random_below(&self, bound: u64) -> u64 {
@@ -141,7 +142,7 @@ impl<'a> Context<'a> {
         if let Some(lan) = &cluster.lan {
             lan.heal();
         }
-        for id in NODES {
+        for id in cluster.ids() {
             if !cluster.node(id).is_running() {
                 // Reaps a process that exited by itself.
                 cluster.kill(id);
@@ -151,7 +152,7 @@ impl<'a> Context<'a> {
             }
         }
         let healed = Instant::now();
-        for id in NODES {
+        for id in cluster.ids() {
             until(
                 &format!("node {id} serves after the last fault"),
                 SERVES_WITHIN.saturating_sub(healed.elapsed()),

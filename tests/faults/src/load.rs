@@ -11,12 +11,12 @@ pub(crate) mod time;
 pub(crate) mod worker;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use evermind_checker::history::Recorder;
 use evermind_checker::history::numbering::Numbering;
+use evermind_checker::history::{History, Moment, Recorder};
 
 use self::healthy::HealthyPeriods;
 use self::libraries::{Commands, Driver, Libraries};
@@ -48,6 +48,15 @@ pub(crate) struct Load {
     retries: AtomicU64,
     pub(crate) healthy: HealthyPeriods,
     failures: Mutex<Vec<String>>,
+    rejoin: OnceLock<Rejoin>,
+}
+
+/// A node that has lost its data, and has joined under a new id.
+#[derive(Debug)]
+struct Rejoin {
+    old_id: u64,
+    wiped_at: Moment,
+    new_id: u64,
 }
 
 impl Load {
@@ -64,6 +73,7 @@ impl Load {
             retries: AtomicU64::new(0),
             healthy: HealthyPeriods::default(),
             failures: Mutex::default(),
+            rejoin: OnceLock::new(),
         }
     }
 
@@ -96,6 +106,29 @@ impl Load {
     pub(crate) fn failures(&self) -> Vec<String> {
         let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.clone()
+    }
+
+    /// Notes that a node has a new id.
+    pub(crate) fn rejoined(&self, old_id: u64, wiped_at: Moment, new_id: u64) {
+        let rejoin = Rejoin {
+            old_id,
+            wiped_at,
+            new_id,
+        };
+        self.rejoin.set(rejoin).expect("one wipe in a run");
+    }
+
+    /// Corrects the node of the requests after a wipe. Clients know only addresses, but the checker
+    /// matches requests and log entries by the node's id.
+    pub(crate) fn assign_node_ids(&self, history: &mut History) {
+        let Some(rejoin) = self.rejoin.get() else {
+            return;
+        };
+        for record in &mut history.records {
+            if record.node == rejoin.old_id && record.invoked >= rejoin.wiped_at {
+                record.node = rejoin.new_id;
+            }
+        }
     }
 
     /// Writes to the store that `key` protects. Returns `true` if the write was accepted.

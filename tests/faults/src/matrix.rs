@@ -25,6 +25,11 @@ pub(crate) struct Elsewhere {
 }
 
 const DEFAULT: Setup = Setup::DEFAULT;
+/// Some deployments have no TLS, so some rows have none.
+const PLAIN: Setup = Setup {
+    tls: false,
+    ..DEFAULT
+};
 
 pub(crate) static ROWS: LazyLock<Vec<Row>> =
     LazyLock::new(|| [processes::ROWS, machines::ROWS].concat());
@@ -50,6 +55,17 @@ pub(crate) const ELSEWHERE: &[Elsewhere] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn at_least_half_of_the_rows_use_tls_also_in_ci() {
+        for is_ci in [false, true] {
+            let rows = ROWS
+                .iter()
+                .filter(|row| !is_ci || row.setup.ci_seconds.is_some());
+            let with_tls = rows.clone().filter(|row| row.setup.tls).count();
+            assert!(2 * with_tls >= rows.count());
+        }
+    }
 
     #[test]
     fn row_numbers_are_unique() {

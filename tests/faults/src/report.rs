@@ -194,7 +194,8 @@ pub(crate) fn list(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {
         let ci = row.setup.ci_seconds.map_or("", |_| "  (--ci)");
-        let _ = writeln!(text, "{:>3}  {}{ci}", row.number, row.fault);
+        let tls = if row.setup.tls { "" } else { "  (no TLS)" };
+        let _ = writeln!(text, "{:>3}  {}{tls}{ci}", row.number, row.fault);
     }
     for row in ELSEWHERE {
         let _ = writeln!(

@@ -1,6 +1,5 @@
 //! One run of one row: a new cluster, its load, the faults, the recovery, the checks.
 
-pub(crate) mod archive;
 pub(crate) mod budget;
 pub(crate) mod checks;
 mod porcupine;
@@ -12,16 +11,15 @@ use std::time::{Duration, Instant};
 
 use evermind_checker::history::{History, Reply};
 use evermind_checker::{Check, Verdict, Violation};
-use evermind_harness::cluster::NODES;
 use evermind_harness::until;
 
-use self::archive::Archive;
 use crate::cluster::Cluster;
 use crate::context::Context;
 use crate::load::{Load, Workload, kinds};
 use crate::matrix::Row;
 use crate::outcome::{Outcome, Status};
 use crate::setup::Expect;
+use crate::system::archive::Archive;
 
 /// The last lease ends after a minute, and then the queues empty.
 const AGREES_WITHIN: Duration = Duration::from_mins(2);
@@ -59,12 +57,13 @@ pub(crate) fn run(
     let mut verdict = None;
     let finished = attempt(&mut course.failures, || {
         let cluster = Cluster::prepare(&row.setup, dir);
-        let archive = Archive::start(NODES.map(|id| cluster.node(id).data_dir.clone()).into());
+        let data_dir = |id| cluster.node(id).data_dir.clone();
+        let archive = Archive::start(cluster.ids().into_iter().map(data_dir).collect());
         let completed = attempt(&mut panics, || {
             inject(row, workload, seconds, &cluster, &load, seed)
         });
         archive.finish();
-        for id in NODES {
+        for id in cluster.ids() {
             cluster.kill(id);
         }
         let mut course = completed.unwrap_or_default();
@@ -175,7 +174,8 @@ fn failed_operations(expect: Expect, load: &Load) -> Vec<String> {
 fn await_agreement(cluster: &Cluster) -> u64 {
     let mut since = (Instant::now(), None);
     until("the nodes agree and are idle", AGREES_WITHIN, || {
-        let applied = NODES.map(|id| cluster.view(id).map(|view| view.applied));
+        let applied_by = |id| cluster.view(id).map(|view| view.applied);
+        let applied: Vec<_> = cluster.ids().into_iter().map(applied_by).collect();
         let equal = applied[0].is_some() && applied.iter().all(|index| *index == applied[0]);
         if !equal || since.1 != applied[0] {
             since = (Instant::now(), applied[0]);
@@ -202,7 +202,7 @@ fn attempt<R>(failures: &mut Vec<String>, step: impl FnOnce() -> R) -> Option<R>
 
 fn unexpected_panics(row: &Row, cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
-    for id in NODES {
+    for id in cluster.ids() {
         let text = cluster.node(id).log_text();
         let lines = text.lines().filter(|line| line.contains("panicked at"));
         let unexpected = lines.filter(|line| !row.setup.panics.iter().any(|p| line.contains(p)));

@@ -43,6 +43,9 @@ pub(crate) enum Expect {
     reason = "they are independent settings"
 )]
 pub(crate) struct Setup {
+    pub(crate) voters: u64,
+    /// Clients and peers use TLS.
+    pub(crate) tls: bool,
     pub(crate) clients: u64,
     /// Duration of the faults.
     pub(crate) seconds: u64,
@@ -68,8 +71,10 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Three nodes on loopback.
+    /// Three nodes on loopback, with TLS.
     pub(crate) const DEFAULT: Self = Self {
+        voters: 3,
+        tls: true,
         clients: 16,
         seconds: 20,
         ci_seconds: None,

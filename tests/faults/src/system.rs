@@ -1,5 +1,6 @@
 //! Operating system facilities that inject faults: disks, networks, DNS and system calls.
 
+pub(crate) mod archive;
 pub(crate) mod cleanup;
 pub(crate) mod image;
 pub(crate) mod lan;

@@ -5,16 +5,20 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use evermind_harness::until::until_or;
+use evermind_harness::until::{until, until_or};
+use serde_json::json;
 
+use crate::cluster::others;
 use crate::context::Context;
 use crate::faults::disk::{last_segment, written_bytes};
-use crate::faults::messages::{
-    CHECKPOINT_UNUSABLE, LOG_DAMAGED, NO_CLUSTER, NOT_BOOTSTRAPPED, SNAPSHOT_DAMAGED,
-};
+use crate::faults::messages::{CHECKPOINT_UNUSABLE, LOG_DAMAGED, SNAPSHOT_DAMAGED};
+use crate::system::archive;
 
 /// Long enough to open the data. A refusal takes less than a second.
 const REFUSES_WITHIN: Duration = Duration::from_secs(15);
+
+/// A member is replaced after 30 s of silence.
+const REPLACES_WITHIN: Duration = Duration::from_mins(1);
 
 const FLIPS_EACH: usize = 3;
 
@@ -101,34 +105,38 @@ pub(crate) fn truncated(context: &Context<'_>) {
     }
 }
 
-/// A node restarts without its data: it must not vote, and must log the reason.
+/// A node restarts without its data. It has forgotten its votes, so it must not return under its
+/// old id. It joins under a new id, and replaces the old member without an operator.
+///
+/// There is one round: the replacement takes longer than the row.
 pub(crate) fn wiped(context: &Context<'_>) {
     let cluster = context.cluster;
-    context.sleep_ms(1_000);
-    while context.has_time() {
-        context.await_progress();
-        let victim = context.random_node();
-        let data = cluster.node(victim).data_dir.clone();
-        let aside = data.with_file_name("aside");
-        cluster.kill(victim);
-        fs::rename(&data, &aside).expect("the directory can be moved");
-        context.record_fault();
-        let reports = || {
-            let texts = [NO_CLUSTER, NOT_BOOTSTRAPPED];
-            texts.map(|text| cluster.reports(victim, text)).iter().sum()
-        };
-        let before: u64 = reports();
-        cluster.launch(victim);
-        let refused = until_or(REFUSES_WITHIN, || (reports() > before).then_some(())).is_some();
-        context.require(refused, || {
-            format!("node {victim} does not log that its data is missing")
-        });
-        context.record_effect("starts refused", u64::from(refused));
-        cluster.kill(victim);
-        fs::remove_dir_all(&data).expect("the new directory");
-        fs::rename(&aside, &data).expect("the directory can be moved back");
-        cluster.restart(victim);
-    }
+    context.await_progress();
+    let victim = context.random_node();
+    let node = cluster.node(victim);
+    node.wipe();
+    // The segments of the new log reuse these names. The other nodes keep the whole log.
+    fs::remove_dir_all(archive::dir(&node.data_dir)).expect("the archive of the old log");
+    let wiped_at = context.load.timeline.now();
+    context.record_fault();
+    cluster.launch(victim);
+
+    let id = until("the node rejoins", REPLACES_WITHIN, || cluster.view(victim)).id;
+    context.load.rejoined(victim, wiped_at, id);
+    context.require(id != victim, || {
+        format!("node {victim} kept its id without its data")
+    });
+    let expected = [others(victim), vec![id]].concat();
+    until(
+        "the new id votes instead of the old id",
+        REPLACES_WITHIN,
+        || {
+            context.await_progress();
+            let status = cluster.get(victim, "/v1/cluster")?.json();
+            (status["voterSets"] == json!([expected])).then_some(())
+        },
+    );
+    context.record_effect("members replaced", 1);
 }
 
 /// The checkpoint is deleted or overwritten: the node must rebuild it from the log.

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use evermind_harness::cluster::NODES;
 use evermind_harness::command::run;
 use evermind_harness::http::Request;
-use evermind_harness::process::evermind;
 use evermind_harness::until;
 use serde_json::json;
 
@@ -88,11 +87,9 @@ fn freeze(context: &Context<'_>, victims: fn(u64) -> Vec<u64>, disturb: impl Fn(
 /// Checks that `/readyz`, the metric of the alert, `cluster` and `doctor` name each stalled node.
 fn check_reports(context: &Context<'_>, stalled: &[u64]) {
     let cluster = context.cluster;
-    let urls = NODES.map(|id| format!("http://{}", cluster.node(id).http));
     let commands = ["cluster", "doctor"].map(|name| {
-        let mut command = evermind();
-        command.arg(name).env("EVERMIND_BASE_URL", urls.join(","));
-        command.env("EVERMIND_API_KEY", &cluster.api_key);
+        let mut command = cluster.deployment.command();
+        command.arg(name);
         let ended = run(command, WITHIN);
         ended.stdout + &ended.stderr
     });

@@ -7,10 +7,6 @@ pub(crate) const TORN_BATCH_CUT: &str = "truncated a torn, unacknowledged write"
 pub(crate) const CHECKPOINT_UNUSABLE: &str = "the checkpoint of the lock table cannot be used";
 pub(crate) const SNAPSHOT_DAMAGED: &str = "moved a damaged snapshot aside";
 pub(crate) const LOG_DAMAGED: &str = "the log is damaged";
-/// A node with an empty data directory waits.
-pub(crate) const NO_CLUSTER: &str = "it belongs to no cluster";
-/// A node with an empty data directory tried to bootstrap a cluster, and its peers refused.
-pub(crate) const NOT_BOOTSTRAPPED: &str = "the cluster was not bootstrapped";
 pub(crate) const DISK_STALLED: &str = "the disk is stalled: a write";
 /// A DNS look-up failed, or has no answer yet.
 pub(crate) const DNS_FAILED: &str = "DNS look-up of";
@@ -53,8 +49,6 @@ mod tests {
             CHECKPOINT_UNUSABLE,
             SNAPSHOT_DAMAGED,
             LOG_DAMAGED,
-            NO_CLUSTER,
-            NOT_BOOTSTRAPPED,
             DISK_STALLED,
             DNS_FAILED,
             DNS_BYPASSED,

@@ -20,7 +20,7 @@ use crate::load::operation::Operation;
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 /// Pause between two tries. Short, because a closed connection shows at once that a node is gone.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The id of the API key in the nodes' configuration.
+/// The id of the API key that the bootstrap adds.
 const API_KEY_ID: &str = "key_1";
 
 /// A request that was sent, with its response.
@@ -50,7 +50,7 @@ impl<'a> Caller<'a> {
             number,
             addresses: cluster.addresses(),
             api_key: cluster.api_key.clone(),
-            at: usize::try_from(node - 1).expect("nodes are 1, 2 and 3"),
+            at: usize::try_from(node - 1).expect("a small id"),
             connection: None,
         }
     }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use evermind_checker::history::LockView;
 use evermind_checker::log_checker::LiveView;
-use evermind_harness::cluster::NODES;
 use evermind_harness::http::{Connection, Request};
 use serde_json::Value;
 
@@ -29,7 +28,7 @@ impl TableViews {
     pub(crate) fn poll(&self, cluster: &Cluster, is_over: impl Fn() -> bool) {
         while !is_over() {
             let round = Instant::now();
-            for id in NODES {
+            for id in cluster.ids() {
                 if cluster.node(id).is_running() && !cluster.node(id).is_stopped() {
                     self.add(view(cluster, id));
                 }
@@ -42,7 +41,7 @@ impl TableViews {
 
     /// Reads every node's table and usage in an idle cluster. Fails if a node does not answer.
     pub(crate) fn read_idle(&self, cluster: &Cluster) -> Result<(), String> {
-        for id in NODES {
+        for id in cluster.ids() {
             let seen = view(cluster, id).and_then(|view| with_usage(cluster, view));
             if seen.is_none() {
                 return Err(format!("the idle node {id} does not return its table"));

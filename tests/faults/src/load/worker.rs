@@ -37,7 +37,12 @@ pub(crate) struct Worker<'a> {
 impl<'a> Worker<'a> {
     pub(crate) fn new(cluster: &Cluster, load: &'a Load, number: u64) -> Self {
         Self {
-            caller: Caller::new(cluster, load, number, number % 3 + 1),
+            caller: Caller::new(
+                cluster,
+                load,
+                number,
+                number % cluster.ids().len() as u64 + 1,
+            ),
             rng: Rng::with_seed(number + 1),
             rounds: 0,
             numbered_as: client_id(number, 0),

@@ -1,6 +1,6 @@
 //! Rows from 24 on: faults of disks, machine resources and DNS, and graceful restarts.
 
-use super::{DEFAULT, Row};
+use super::{DEFAULT, PLAIN, Row};
 use crate::faults::{abuse, damage, disk, dns, freeze, machine};
 use crate::setup::{Expect, Setup};
 
@@ -20,7 +20,7 @@ pub(super) const ROWS: &[Row] = &[
         fault: "power cut of one node",
         setup: Setup {
             image_mib: Some(256),
-            ..DEFAULT
+            ..PLAIN
         },
         inject: disk::power_of_one,
     },
@@ -124,7 +124,7 @@ pub(super) const ROWS: &[Row] = &[
         setup: Setup {
             expect: Expect::NoFailure,
             clients: 64,
-            ..DEFAULT
+            ..PLAIN
         },
         inject: machine::transfer,
     },
@@ -153,7 +153,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         number: 40,
         fault: "thousands of slow connections, malformed requests",
-        setup: DEFAULT,
+        // The malformed bytes must reach the parsers of HTTP and of the peer protocol.
+        setup: PLAIN,
         inject: abuse::abuse,
     },
     Row {

@@ -1,6 +1,6 @@
 //! Rows 1 to 23: faults of processes, the network, requests and clocks.
 
-use super::{DEFAULT, Row};
+use super::{DEFAULT, PLAIN, Row};
 use crate::faults::{clock, disk, kill, network, pause, replay};
 use crate::setup::{Clocks, Expect, Setup};
 
@@ -26,7 +26,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         number: 3,
         fault: "kill -9 of a follower",
-        setup: DEFAULT,
+        setup: PLAIN,
         inject: kill::follower,
     },
     Row {
@@ -65,13 +65,14 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         number: 8,
         fault: "SIGSTOP of the client that holds a lock",
-        setup: DEFAULT,
+        // The holder's process has no CA certificate.
+        setup: PLAIN,
         inject: pause::holder,
     },
     Row {
         number: 9,
         fault: "SIGSTOP of each node in turn",
-        setup: DEFAULT,
+        setup: PLAIN,
         inject: pause::each,
     },
     Row {
@@ -116,7 +117,7 @@ pub(super) const ROWS: &[Row] = &[
         fault: "one-way partition: leader sends nothing",
         setup: Setup {
             network: true,
-            ..DEFAULT
+            ..PLAIN
         },
         inject: network::one_way_out,
     },
@@ -170,7 +171,7 @@ pub(super) const ROWS: &[Row] = &[
         fault: "release delayed past the next grant",
         setup: Setup {
             ci_seconds: Some(5),
-            ..DEFAULT
+            ..PLAIN
         },
         inject: replay::delayed_release,
     },
@@ -186,10 +187,11 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         number: 22,
         fault: "wall clock +-1 h and strobing",
+        // The clocks differ by 2 h, and certificates allow for 1 h.
         setup: Setup {
             clocks: Clocks::Wall,
             ci_seconds: Some(8),
-            ..DEFAULT
+            ..PLAIN
         },
         inject: clock::wall,
     },

@@ -12,15 +12,14 @@ use evermind_checker::stored::StoredNode;
 use evermind_checker::{
     Check, ClockBound, Verdict, Violation, WindowOptions, check_history, check_linearizability,
 };
-use evermind_harness::cluster::NODES;
 use evermind_storage::blocking::ThreadExecutor;
 use evermind_storage::disk::RealDisk;
 use evermind_storage::state_machine::SledTables;
 
 use crate::cluster::Cluster;
 use crate::load::Load;
-use crate::run::archive;
 use crate::setup::{Expect, Setup};
+use crate::system::archive;
 
 /// The linearizability search is a cross-check, so it samples only some windows of each lock: a row
 /// has tens of thousands of operations.
@@ -39,6 +38,7 @@ pub(crate) fn check(
     setup: &Setup,
     applied: Option<u64>,
 ) -> Verdict {
+    load.assign_node_ids(history);
     history.upgraded_by = upgraded_by(history);
     // Rates are constant for the life of a process: see `setup::RATES`.
     let clocks = ClockBound {
@@ -114,7 +114,7 @@ fn data_dir(cluster: &Cluster, id: u64) -> &Path {
 
 fn logs(cluster: &Cluster) -> Result<Vec<NodeLog>, Violation> {
     let mut logs = Vec::new();
-    for id in NODES {
+    for id in cluster.ids() {
         let dir = data_dir(cluster, id);
         let (log_dir, kept) = (dir.join("log"), archive::dir(dir));
         let log = NodeLog::read(id, &RealDisk, &[&log_dir, &kept]);
@@ -132,7 +132,7 @@ fn committed(cluster: &Cluster, applied: u64) -> Result<(Committed, FinalState),
         .build()
         .expect("the system gives a runtime");
     let _context = runtime.enter();
-    for id in NODES {
+    for id in cluster.ids() {
         let stored = StoredNode {
             disk: Arc::new(RealDisk),
             tables: Arc::new(SledTables),

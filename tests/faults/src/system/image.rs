@@ -7,8 +7,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use evermind_harness::cluster::NODES;
-
 use crate::system::cleanup;
 use crate::system::tool;
 
@@ -28,12 +26,12 @@ pub(crate) struct Images {
 }
 
 impl Images {
-    pub(crate) fn create(dir: &Path, mib: u64) -> Self {
+    pub(crate) fn create(dir: &Path, mib: u64, nodes: u64) -> Self {
         let images = Self {
             dir: dir.to_owned(),
             mounted: Mutex::default(),
         };
-        for id in NODES {
+        for id in 1..=nodes {
             let image = text(&images.image(id));
             let file = fs::File::create(&image).expect("an image file");
             file.set_len(mib << 20).expect("disk space for an image");

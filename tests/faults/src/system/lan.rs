@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use evermind_harness::cluster::NODES;
 use tun_rs::{DeviceBuilder, SyncDevice};
 
 use crate::system::cleanup;
@@ -22,11 +21,12 @@ const PEER_PORT: u16 = 7610;
 /// The last byte of node 1's peer address is one more than this.
 const PEER_BASE: u8 = 64;
 
-/// Three namespaces, and the links of each pair of nodes, one for each direction.
+/// A namespace for each node, and the links of each pair of nodes, one for each direction.
 #[derive(Debug)]
 pub(crate) struct Lan {
     /// Below 500 and reserved by this process: part of all names and addresses.
     block: u16,
+    nodes: u64,
     links: Arc<Vec<Link>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -34,22 +34,17 @@ pub(crate) struct Lan {
 
 impl Lan {
     /// Creates the namespaces and starts forwarding.
-    pub(crate) fn create(block: u16) -> Self {
+    pub(crate) fn create(block: u16, nodes: u64) -> Self {
         let mut lan = Self {
             block,
-            links: Arc::new(
-                NODES
-                    .iter()
-                    .flat_map(|_| NODES)
-                    .map(|_| Link::default())
-                    .collect(),
-            ),
+            nodes,
+            links: Arc::new((0..nodes * nodes).map(|_| Link::default()).collect()),
             stop: Arc::default(),
             threads: Vec::new(),
         };
-        let devices: Vec<Arc<SyncDevice>> = NODES
+        let devices: Vec<Arc<SyncDevice>> = (1..=nodes)
             .map(|id| Arc::new(lan.namespace_with_device(id)))
-            .into();
+            .collect();
         for (from, device) in devices.iter().enumerate() {
             let (device, devices) = (Arc::clone(device), devices.clone());
             let (links, stop) = (Arc::clone(&lan.links), Arc::clone(&lan.stop));
@@ -63,7 +58,7 @@ impl Lan {
             while !stop.load(Ordering::Relaxed) {
                 for (place, link) in links.iter().enumerate() {
                     for packet in link.due() {
-                        let _ = devices[place % NODES.len()].send(&packet);
+                        let _ = devices[place % devices.len()].send(&packet);
                     }
                 }
                 thread::sleep(std::time::Duration::from_millis(1));
@@ -131,7 +126,8 @@ impl Lan {
     }
 
     pub(crate) fn link(&self, from: u64, to: u64) -> &Link {
-        let place = usize::from(low(from) - 1) * NODES.len() + usize::from(low(to) - 1);
+        let place =
+            usize::from(low(from) - 1) * usize::from(low(self.nodes)) + usize::from(low(to) - 1);
         &self.links[place]
     }
 
@@ -140,7 +136,7 @@ impl Lan {
     }
 
     pub(crate) fn all(&self) -> Vec<&Link> {
-        let pairs = NODES.iter().flat_map(|from| NODES.map(|to| (*from, to)));
+        let pairs = (1..=self.nodes).flat_map(|from| (1..=self.nodes).map(move |to| (from, to)));
         pairs
             .filter(|(from, to)| from != to)
             .map(|(from, to)| self.link(from, to))
@@ -156,8 +152,8 @@ impl Lan {
     /// The number of TCP segments that the nodes' kernels have retransmitted so far: the effect of
     /// lost and late packets.
     pub(crate) fn retransmitted(&self) -> u64 {
-        let counted = NODES.map(|id| self.read(id, "/proc/net/snmp"));
-        counted.iter().map(|text| retransmitted(text)).sum()
+        let counted = (1..=self.nodes).map(|id| self.read(id, "/proc/net/snmp"));
+        counted.map(|text| retransmitted(&text)).sum()
     }
 
     /// The established connections between `id` and its peers, as its kernel lists them.
@@ -177,7 +173,7 @@ impl Drop for Lan {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        for id in NODES {
+        for id in 1..=self.nodes {
             let namespace = self.namespace(id);
             // Also removes the devices in it, and with them the other end of each pair.
             let _ = tool::attempt("ip", &["netns", "del", &namespace]);
@@ -254,7 +250,7 @@ fn established(tcp: &str, port: u16) -> HashSet<String> {
 }
 
 fn low(id: u64) -> u8 {
-    u8::try_from(id).expect("nodes are 1, 2 and 3")
+    u8::try_from(id).expect("a small id")
 }
 
 /// The last byte of an address in the network between a node and its clients.

@@ -36,10 +36,13 @@ impl<'a> Driver<'a> {
         load: &'a Load,
     ) -> Self {
         let log = File::create(cluster.dir().join(format!("{language}.stderr")));
+        let ca_file = cluster.deployment.ca_file();
         let mut child = stripped(Command::new(&words[0]))
             .args(&words[1..])
             // The nodes of some rows are not on loopback.
             .envs(["NO_PROXY", "no_proxy"].map(|name| (name, "*")))
+            .envs(ca_file.map(|file| ("EVERMIND_CA_FILE", file)))
+            .envs(ca_file.map(|file| ("NODE_EXTRA_CA_CERTS", file)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log.expect("a file for the driver's log"))
@@ -59,8 +62,7 @@ impl<'a> Driver<'a> {
             calls: 0,
             has_failed: false,
         };
-        let addresses = cluster.addresses().into_iter();
-        let endpoints: Vec<String> = addresses.map(|at| format!("http://{at}")).collect();
+        let endpoints = cluster.deployment.urls();
         let connect = json!({ "op": "connect", "endpoints": endpoints, "apiKey": cluster.api_key });
         let connected = driver.call(connect);
         assert!(connected.is_some(), "{language} did not connect");
