@@ -1,5 +1,6 @@
 //! The rows of the fault matrix. Their numbers never change: reports refer to them.
 
+mod deployments;
 mod machines;
 mod processes;
 
@@ -32,7 +33,7 @@ const PLAIN: Setup = Setup {
 };
 
 pub(crate) static ROWS: LazyLock<Vec<Row>> =
-    LazyLock::new(|| [processes::ROWS, machines::ROWS].concat());
+    LazyLock::new(|| [processes::ROWS, machines::ROWS, deployments::ROWS].concat());
 
 pub(crate) const ELSEWHERE: &[Elsewhere] = &[
     Elsewhere {

@@ -6,11 +6,13 @@ use std::path::Path;
 
 use crate::matrix::Row;
 use crate::report::Report;
+use crate::system::firewall;
 use crate::system::tool::{self, Failure};
 
 /// The rows that this machine can run. Notes the others in the report.
 pub(crate) fn supported(rows: Vec<Row>, dir: &Path, report: &mut Report) -> Vec<Row> {
     let network = denied(&rows, |row| row.setup.network, namespaces);
+    let filters = denied(&rows, |row| row.setup.firewall, firewall::probe);
     let disks = denied(&rows, |row| row.setup.image_mib.is_some(), || disks(dir));
     let tracing = denied(&rows, |row| row.setup.traced, tracing);
     let names = denied(&rows, |row| row.setup.dns, mounts);
@@ -18,6 +20,7 @@ pub(crate) fn supported(rows: Vec<Row>, dir: &Path, report: &mut Report) -> Vec<
     for row in rows {
         let needs = [
             (row.setup.network, &network),
+            (row.setup.firewall, &filters),
             (row.setup.image_mib.is_some(), &disks),
             (row.setup.traced, &tracing),
             (row.setup.dns, &names),

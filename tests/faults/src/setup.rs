@@ -53,6 +53,8 @@ pub(crate) struct Setup {
     pub(crate) ci_seconds: Option<u64>,
     /// Each node has its own network namespace, and links that can fail.
     pub(crate) network: bool,
+    /// nftables drops packets in these namespaces.
+    pub(crate) firewall: bool,
     /// The nodes address each other by host name, through a DNS server that can fail.
     pub(crate) dns: bool,
     /// Each node's data is on its own file system of this size.
@@ -79,6 +81,7 @@ impl Setup {
         seconds: 20,
         ci_seconds: None,
         network: false,
+        firewall: false,
         dns: false,
         image_mib: None,
         log_bytes_kept: None,

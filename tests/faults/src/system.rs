@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod cleanup;
+pub(crate) mod firewall;
 pub(crate) mod image;
 pub(crate) mod lan;
 pub(crate) mod link;

@@ -1,7 +1,6 @@
-//! Disks that lose power, return errors, are full or slow.
+//! Disks that lose power, return errors or are slow.
 
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,13 +13,10 @@ use evermind_harness::until::until_or;
 use crate::context::Context;
 use crate::faults::kill;
 use crate::faults::lasting::{self, Events};
-use crate::faults::messages::{NO_SPACE, STOPPED, TORN_BATCH_CUT};
+use crate::faults::messages::{STOPPED, TORN_BATCH_CUT};
 use crate::load::operation::Operation;
 use crate::system::image::Images;
 use crate::system::trace::Trace;
-
-/// The log's segments are allocated ahead: a node may run for a while on a full disk.
-const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
 
 /// First number of the clients that acquire locks and keep them.
 const HOLDERS: u64 = 1_300;
@@ -129,61 +125,6 @@ pub(crate) fn slow_sync(context: &Context<'_>) {
             context.record_effect("fdatasyncs delayed", trace.changed_calls());
         }
     }
-}
-
-/// A disk fills up under a running node, which must report ENOSPC and exit. It must not start while
-/// the disk is full, and must serve again once there is free space.
-pub(crate) fn full(context: &Context<'_>) {
-    let cluster = context.cluster;
-    while context.has_time() {
-        context.await_progress();
-        let victim = context.random_node();
-        let filler = images(context).mount_point(victim).join("filler");
-        let reports = || cluster.reports(victim, NO_SPACE);
-        let before = reports();
-        fill(&filler);
-        context.record_fault();
-        let status = until_or(MEETS_FULL_DISK_WITHIN, || {
-            // Refill the space that purged log segments free.
-            fill(&filler);
-            cluster.node(victim).exit(Duration::from_millis(200))
-        });
-        let stopped = status.is_some_and(|status| !status.success()) && reports() > before;
-        context.require(stopped, || {
-            format!(
-                "node {victim} on a full disk: {status:?}, {}",
-                cluster.last_log_lines(victim)
-            )
-        });
-        context.record_effect("running nodes stopped by ENOSPC", u64::from(stopped));
-        cluster.kill(victim);
-
-        let before = reports();
-        cluster.launch(victim);
-        let status = cluster.node(victim).exit(Duration::from_secs(20));
-        let refused = status.is_some_and(|status| !status.success()) && reports() > before;
-        context.require(refused, || {
-            format!(
-                "node {victim} started on a full disk: {status:?}, {}",
-                cluster.last_log_lines(victim)
-            )
-        });
-        context.record_effect("starts refused by ENOSPC", u64::from(refused));
-        cluster.kill(victim);
-        fs::remove_file(&filler).expect("the filler");
-        cluster.restart(victim);
-    }
-}
-
-fn fill(path: &Path) {
-    let file = File::options().create(true).append(true).open(path);
-    let mut file = file.expect("a filler");
-    for block in [1 << 20, 1 << 12, 1 << 9] {
-        let bytes = vec![0x5a_u8; block];
-        while file.write_all(&bytes).is_ok() {}
-    }
-    // With delayed allocation, blocks are only allocated at the sync.
-    let _ = file.sync_all();
 }
 
 /// The last sector of an unsynced batch is missing after a crash.

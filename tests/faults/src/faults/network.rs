@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use evermind_checker::history::Reply;
 use evermind_harness::cluster::NODES;
+use evermind_harness::until;
 
+use super::kill::kill;
 use crate::cluster::others;
 use crate::context::Context;
 use crate::load::operation::Operation;
@@ -12,7 +14,7 @@ use crate::system::lan::Lan;
 
 /// Longer than an election and than the shortest leases.
 const PARTITION_MS: u64 = 3_000;
-const HEALED_MS: u64 = 2_000;
+pub(super) const HEALED_MS: u64 = 2_000;
 /// Number of the client that tries an isolated node.
 const PROBE: u64 = 1_500;
 /// The probe's timeout, which is shorter than the partition.
@@ -21,7 +23,7 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// would add three terms per second.
 const TERMS_PER_FAULT: u64 = 5;
 
-fn lan<'a>(context: &'a Context<'_>) -> &'a Lan {
+pub(super) fn lan<'a>(context: &'a Context<'_>) -> &'a Lan {
     context.cluster.lan.as_ref().expect("the row has a network")
 }
 
@@ -46,7 +48,7 @@ fn cuts(context: &Context<'_>, cut: impl Fn(&Context<'_>, u64)) {
     bound_terms(context, first);
 }
 
-fn bound_terms(context: &Context<'_>, first: u64) {
+pub(super) fn bound_terms(context: &Context<'_>, first: u64) {
     let grown = context.cluster.term().saturating_sub(first);
     let bound = TERMS_PER_FAULT * context.injected();
     context.note(format!("term grew by {grown}"));
@@ -87,11 +89,53 @@ pub(crate) fn isolate(context: &Context<'_>) {
     });
 }
 
+/// The leader and a follower are cut off from the other three voters. Then two nodes are killed.
+pub(crate) fn two_of_five(context: &Context<'_>) {
+    let cluster = context.cluster;
+    let split = |leader| {
+        let mut majority = cluster.ids();
+        majority.retain(|id| *id != leader);
+        let at = usize::try_from(context.random_below(4)).expect("small");
+        ([leader, majority.remove(at)], majority)
+    };
+    let await_grants = |majority: &[u64]| {
+        for id in majority {
+            until(
+                &format!("node {id} grants"),
+                Duration::from_secs(10),
+                || context.serves(*id).then_some(()),
+            );
+        }
+    };
+    cuts(context, |context, leader| {
+        let term = cluster.term();
+        let (minority, majority) = split(leader);
+        for id in minority {
+            for link in majority.iter().flat_map(|to| lan(context).both(id, *to)) {
+                link.cut();
+            }
+        }
+        context.record_fault();
+        check_isolated(context, leader, term);
+        await_grants(&majority);
+        context.heal();
+
+        let (minority, majority) = split(cluster.leader());
+        for id in minority {
+            kill(context, id);
+        }
+        await_grants(&majority);
+        context.heal();
+    });
+}
+
 /// Checks that the other nodes elect a leader, and that the isolated one grants nothing.
 fn check_isolated(context: &Context<'_>, leader: u64, term: u64) {
     context.sleep_ms(IN_PROGRESS_MS);
     let isolated = context.load.timeline.now();
-    context.await_term_above(term, &others(leader));
+    let mut rest = context.cluster.ids();
+    rest.retain(|id| *id != leader);
+    context.await_term_above(term, &rest);
     context.sleep_ms(PARTITION_MS);
     let grants = grants_of(context, leader, isolated);
     context.require(grants == 0, || {

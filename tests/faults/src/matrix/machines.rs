@@ -1,7 +1,7 @@
-//! Rows from 24 on: faults of disks, machine resources and DNS, and graceful restarts.
+//! Rows 24 to 53: faults of disks, machine resources and DNS, and graceful restarts.
 
 use super::{DEFAULT, PLAIN, Row};
-use crate::faults::{abuse, damage, disk, dns, freeze, machine};
+use crate::faults::{abuse, damage, disk, dns, freeze, full, machine};
 use crate::setup::{Expect, Setup};
 
 /// One round of these rows has two freezes, and takes longer than `ci_seconds`.
@@ -76,7 +76,7 @@ pub(super) const ROWS: &[Row] = &[
             ci_seconds: Some(8),
             ..DEFAULT
         },
-        inject: disk::full,
+        inject: full::of_other_files,
     },
     Row {
         number: 30,

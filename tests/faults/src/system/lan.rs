@@ -2,7 +2,8 @@
 //! through a TUN device. This process forwards the packets between these devices, and so can drop,
 //! delay or reset them by direction.
 //!
-//! Clients reach each node through a pair of virtual ethernet devices, which have no faults.
+//! Clients reach each node through a pair of virtual ethernet devices. Only a firewall in the
+//! namespace can cut that link.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -16,8 +17,8 @@ use crate::system::cleanup;
 use crate::system::link::{Delivery, Link};
 use crate::system::tool;
 
-const HTTP_PORT: u16 = 7600;
-const PEER_PORT: u16 = 7610;
+pub(crate) const HTTP_PORT: u16 = 7600;
+pub(crate) const PEER_PORT: u16 = 7610;
 /// The last byte of node 1's peer address is one more than this.
 const PEER_BASE: u8 = 64;
 

@@ -1,0 +1,110 @@
+//! Disks that fill up, and restarts on them.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use evermind_harness::until::until_or;
+
+use super::disk::images;
+use super::lasting::{self, Events};
+use crate::context::Context;
+use crate::faults::messages::NO_SPACE;
+
+/// The log's segments are allocated ahead: a node may run for a while on a full disk.
+const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
+
+/// A disk fills up under a running node, which must report ENOSPC and exit. It must not start while
+/// the disk is full, and must serve again once there is free space.
+pub(crate) fn of_other_files(context: &Context<'_>) {
+    let cluster = context.cluster;
+    while context.has_time() {
+        context.await_progress();
+        let victim = context.random_node();
+        let filler = images(context).mount_point(victim).join("filler");
+        let reports = || cluster.reports(victim, NO_SPACE);
+        let before = reports();
+        fill(&filler);
+        context.record_fault();
+        let status = until_or(MEETS_FULL_DISK_WITHIN, || {
+            // Refill the space that purged log segments free.
+            fill(&filler);
+            cluster.node(victim).exit(Duration::from_millis(200))
+        });
+        let stopped = status.is_some_and(|status| !status.success()) && reports() > before;
+        context.require(stopped, || {
+            format!(
+                "node {victim} on a full disk: {status:?}, {}",
+                cluster.last_log_lines(victim)
+            )
+        });
+        context.record_effect("running nodes stopped by ENOSPC", u64::from(stopped));
+        cluster.kill(victim);
+
+        let before = reports();
+        cluster.launch(victim);
+        let status = cluster.node(victim).exit(Duration::from_secs(20));
+        let refused = status.is_some_and(|status| !status.success()) && reports() > before;
+        context.require(refused, || {
+            format!(
+                "node {victim} started on a full disk: {status:?}, {}",
+                cluster.last_log_lines(victim)
+            )
+        });
+        context.record_effect("starts refused by ENOSPC", u64::from(refused));
+        cluster.kill(victim);
+        fs::remove_file(&filler).expect("the filler");
+        cluster.restart(victim);
+    }
+}
+
+/// The checkpoints fill the disks of all nodes, which then restart. Nobody frees any space: the
+/// nodes must discard their checkpoints, and serve again with every lock.
+pub(crate) fn of_checkpoints(context: &Context<'_>) {
+    lasting::through(context, Events::MayBeGone, || {
+        while context.has_time() {
+            context.await_progress();
+            fill_and_restart_all(context);
+        }
+    });
+}
+
+fn fill_and_restart_all(context: &Context<'_>) {
+    let cluster = context.cluster;
+    let ids = cluster.ids();
+    // No legal load makes a checkpoint this large, so a file in its directory stands in for it.
+    let filler = |id: &u64| cluster.node(*id).data_dir.join("table/filler");
+    let fillers: Vec<_> = ids.iter().map(filler).collect();
+    let fill_all = || {
+        for filler in &fillers {
+            fill(filler);
+        }
+    };
+    let reports = || -> u64 { ids.iter().map(|id| cluster.reports(*id, NO_SPACE)).sum() };
+    let before = reports();
+    context.record_fault();
+    let met = until_or(MEETS_FULL_DISK_WITHIN, || {
+        fill_all();
+        (reports() > before).then_some(())
+    });
+    context.record_effect("ENOSPC reported", u64::from(met.is_some()));
+    for id in &ids {
+        cluster.kill(*id);
+    }
+    fill_all();
+    context.heal();
+    let discarded = fillers.iter().filter(|filler| !filler.exists());
+    context.record_effect("checkpoints discarded", discarded.count() as u64);
+}
+
+fn fill(path: &Path) {
+    let file = File::options().create(true).append(true).open(path);
+    let mut file = file.expect("a filler");
+    for block in [1 << 20, 1 << 12, 1 << 9] {
+        let bytes = vec![0x5a_u8; block];
+        while file.write_all(&bytes).is_ok() {}
+    }
+    // With delayed allocation, blocks are only allocated at the sync.
+    let _ = file.sync_all();
+}
