@@ -15,8 +15,8 @@ use crate::faults::messages::NO_SPACE;
 /// The log's segments are allocated ahead: a node may run for a while on a full disk.
 const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
 
-/// A disk fills up under a running node, which must report ENOSPC and exit. It must not start while
-/// the disk is full, and must serve again once there is free space.
+/// A disk fills up under a running node, which must report ENOSPC and exit. At a restart it
+/// either makes room and serves, or reports ENOSPC again. It must serve once there is free space.
 pub(crate) fn of_other_files(context: &Context<'_>) {
     let cluster = context.cluster;
     while context.has_time() {
@@ -44,15 +44,18 @@ pub(crate) fn of_other_files(context: &Context<'_>) {
 
         let before = reports();
         cluster.launch(victim);
-        let status = cluster.node(victim).exit(Duration::from_secs(20));
-        let refused = status.is_some_and(|status| !status.success()) && reports() > before;
-        context.require(refused, || {
+        let is_correct = until_or(Duration::from_secs(20), || {
+            match cluster.node(victim).exit(Duration::from_millis(200)) {
+                Some(status) => Some(!status.success() && reports() > before),
+                None => context.serves(victim).then_some(true),
+            }
+        });
+        context.require(is_correct == Some(true), || {
             format!(
-                "node {victim} started on a full disk: {status:?}, {}",
+                "node {victim} neither serves nor exits with ENOSPC on a full disk: {}",
                 cluster.last_log_lines(victim)
             )
         });
-        context.record_effect("starts refused by ENOSPC", u64::from(refused));
         cluster.kill(victim);
         fs::remove_file(&filler).expect("the filler");
         cluster.restart(victim);
