@@ -52,6 +52,9 @@ struct Cli {
     /// Repeat the rows for this long; with --all, the time for all rows
     #[arg(long, value_name = "M")]
     minutes: Option<u64>,
+    /// Inject the faults of each row for this long; a row always completes its round
+    #[arg(long, value_name = "S")]
+    seconds: Option<u64>,
     /// Run the shorter set for continuous integration
     #[arg(long)]
     ci: bool,
@@ -157,6 +160,7 @@ fn run_repeatedly(cli: &Cli, rows: &[Row], dir: &Path, report: &mut Report) {
 
 /// Runs a row, with its progress on standard error, and adds its outcome to the report.
 fn run_row(cli: &Cli, row: &Row, seconds: u64, dir: &Path, round: u64, report: &mut Report) {
+    let seconds = cli.seconds.unwrap_or(seconds);
     let run_dir = dir.join(format!("{}-row-{}-{round}", std::process::id(), row.number));
     eprintln!("== row {}: {} ({seconds} s)", row.number, row.fault);
     let workload = Workload {
