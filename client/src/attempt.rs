@@ -138,6 +138,7 @@ fn without_reply(error: &TransportError, endpoint: &Endpoint) -> FailedAttempt {
 mod tests {
     use super::*;
     use crate::clock::Moment;
+    use crate::transport::secrets::Secrets;
 
     fn attempt(status: u16, body: &'static str) -> Attempt {
         let endpoint = "http://a:1".parse().unwrap();
@@ -148,6 +149,7 @@ mod tests {
             location: None,
             is_admin_route: false,
             body: body.into(),
+            secrets: Secrets::default(),
             endpoint: "http://a:1".to_owned(),
             sent: Moment::now(),
             received: Moment::now(),

@@ -444,7 +444,7 @@ fn parse<T: DeserializeOwned>(reply: Reply) -> Result<Response<T>, Error> {
     let value = serde_json::from_slice(&reply.body).map_err(|error| Error::UnexpectedResponse {
         endpoint: reply.endpoint,
         status: reply.status,
-        why: error.to_string(),
+        why: reply.secrets.redact(&error.to_string()),
     })?;
     let body = String::from_utf8_lossy(&reply.body).into_owned();
     Ok(Response {

@@ -298,7 +298,7 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
-    /// The body as the server sent it.
+    /// The body as the server sent it, with `[redacted]` in place of any secret.
     pub body: String,
     /// True if the request went to an admin route, which requires the admin token.
     pub is_admin_route: bool,

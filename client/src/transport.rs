@@ -3,6 +3,7 @@
 pub(crate) mod batcher;
 mod known_cluster;
 pub(crate) mod reserved_names;
+pub(crate) mod secrets;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -26,6 +27,7 @@ use rustls::ClientConfig;
 use serde::Serialize;
 
 use self::known_cluster::{KnownCluster, cluster_of};
+use self::secrets::Secrets;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
@@ -127,6 +129,7 @@ pub(crate) struct Reply {
     pub(crate) location: Option<String>,
     pub(crate) is_admin_route: bool,
     pub(crate) body: Bytes,
+    pub(crate) secrets: Secrets,
     pub(crate) endpoint: String,
     pub(crate) sent: Moment,
     pub(crate) received: Moment,
@@ -135,6 +138,7 @@ pub(crate) struct Reply {
 pub(crate) struct Download {
     pub(crate) endpoint: Endpoint,
     pub(crate) cluster: Option<ClusterIdentity>,
+    pub(crate) secrets: Secrets,
     pub(crate) body: BoxBody<Bytes, TransportError>,
 }
 
@@ -292,6 +296,7 @@ impl Transport {
             Ok(Ok(Download {
                 endpoint: endpoint.clone(),
                 cluster,
+                secrets: self.secrets(call),
                 body: body.boxed(),
             }))
         };
@@ -316,6 +321,18 @@ impl Transport {
             region: region.unwrap_or_default().to_owned(),
             round_trip,
         })
+    }
+
+    fn secrets(&self, call: &Call) -> Secrets {
+        let authorization = call.authorization.as_ref().or(self.authorization.as_ref());
+        Secrets {
+            authorization: authorization.cloned(),
+            body: call
+                .body
+                .as_ref()
+                .filter(|_| call.path == "/api-key")
+                .cloned(),
+        }
     }
 
     fn request(&self, endpoint: &Endpoint, call: &Call) -> Result<Request<Full<Bytes>>, Error> {
@@ -386,13 +403,15 @@ impl Transport {
             let why = "the response is from another cluster";
             return Err(TransportError::Broken(why.to_owned()));
         }
+        let secrets = self.secrets(call);
         Ok(Reply {
             status: head.status.as_u16(),
             retry_after: retry_after(&head.headers),
             date: date(&head.headers),
-            location: location(&head.headers),
+            location: location(&head.headers).map(|target| secrets.redact(&target)),
             is_admin_route: call.path.starts_with("/admin/"),
-            body,
+            body: secrets.redact_body(head.status.as_u16(), body),
+            secrets,
             endpoint: endpoint.to_string(),
             sent,
             received: Moment::now(),

@@ -177,7 +177,7 @@ impl Batcher {
                     }
                     return;
                 }
-                Err(why) => Some(TransportError::Broken(why)),
+                Err(why) => Some(TransportError::Broken(reply.secrets.redact(&why))),
             },
             Ok(
                 Ok(Ok(Reply {

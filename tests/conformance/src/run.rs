@@ -54,6 +54,7 @@ impl Suite {
             licence: &licence,
         };
         (run.scope.values).insert("licenceKey".to_owned(), json!(licence.key));
+        run.scope.values.insert("apiKey".to_owned(), json!(key));
         let urls = &run.proxy.urls;
         let connect = json!({"op": "connect", "endpoints": urls, "apiKey": key, "gives": "ok"});
         let connected = run.step(&connect);

@@ -141,6 +141,20 @@ fn credentials_go_only_to_the_urls_of_their_context() {
 }
 
 #[test]
+fn no_error_repeats_a_credential() {
+    const SECRET: &str = "0123456789abcdef0123456789abcdef";
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::new(|_, _| Some((400, json!({"code": "echo", "message": SECRET}))));
+    let ann = User::new("ann", dir.path());
+    ann.import(&node.url, SECRET);
+    for line in ["lock acquire k --json", "lock watch k", "licences list"] {
+        let ended = ann.run_with(line, &[("EVERMIND_ADMIN_TOKEN", SECRET)]);
+        assert!(ended.stderr.contains("[redacted]"), "{ended:?}");
+        assert!(!(ended.stdout + &ended.stderr).contains(SECRET), "{line}");
+    }
+}
+
+#[test]
 fn a_shell_reads_the_printed_variables_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let url = "http://a$(id);b:1";

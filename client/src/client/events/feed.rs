@@ -98,10 +98,10 @@ impl Feed {
     /// on to another cluster.
     async fn read(&mut self, mut download: Download) -> Result<(), Error> {
         let endpoint = download.endpoint.to_string();
-        let unexpected = |why| Error::UnexpectedResponse {
+        let unexpected = |why: String| Error::UnexpectedResponse {
             endpoint: endpoint.clone(),
             status: 200,
-            why,
+            why: download.secrets.redact(&why),
         };
         let mut unread = BytesMut::new();
         loop {

@@ -72,7 +72,11 @@ pub(super) fn split(batch: &Reply, count: usize) -> Result<Vec<Reply>, String> {
         status: result.status,
         retry_after: result.retry_after_s.map(Duration::from_secs),
         location: None,
-        body: batch.body.slice_ref(result.body.get().as_bytes()),
+        body: batch.secrets.redact_body(
+            result.status,
+            batch.body.slice_ref(result.body.get().as_bytes()),
+        ),
+        secrets: batch.secrets.clone(),
         endpoint: batch.endpoint.clone(),
         ..*batch
     };

@@ -80,11 +80,11 @@ func (t *Transport) sendSingle(a *attempt) {
 	switch {
 	case err == nil:
 		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-		a.finish(parseReply(response.StatusCode, body, seconds))
+		a.finish(t.redacted(parseReply(response.StatusCode, body, seconds)))
 	case ctx.Err() != nil:
 		a.finish(unanswered())
 	default:
-		a.finish(unreachable(a.base, err))
+		a.finish(t.redacted(unreachable(a.base, err)))
 	}
 }
 

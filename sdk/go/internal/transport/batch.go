@@ -144,13 +144,13 @@ func (t *Transport) sendBatch(batch []*attempt, size int) {
 			// After 202 the node keeps the queue position for a single request. A 429 may concern
 			// only batches.
 			reply.repeat = reply.Status == http.StatusAccepted || reply.Status == http.StatusTooManyRequests
-			a.finish(reply)
+			a.finish(t.redacted(reply))
 		case err == nil && response.StatusCode/100 == 4:
 			a.finish(Reply{repeat: true})
 		case err == nil || ctx.Err() != nil:
 			a.finish(unreachable(base, errors.New("a batch has no results")))
 		default:
-			a.finish(unreachable(base, err))
+			a.finish(t.redacted(unreachable(base, err)))
 		}
 	}
 }

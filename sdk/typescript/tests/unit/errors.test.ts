@@ -77,3 +77,15 @@ describe('an error', () => {
     expect(new esm.LockLostError('m', { code: 'lock_lost' })).not.toBeInstanceOf(Own);
   });
 });
+
+test.each(['SECRET', '{"code":"echo","message":"SECRET","echo":[{"SECRET":"SECRET"}]}'])(
+  'no field of an error repeats a chosen key in %s',
+  async (body) => {
+    const apiKey = 'chosen-by-an-operator';
+    const fetch = () => Promise.resolve(new Response(body.replaceAll('SECRET', apiKey), { status: 400 }));
+    const evermind = new esm.Evermind({ apiKey, endpoint: 'http://a:1', fetch });
+    const shown = await evermind.acquire({ key: 'k' }).catch((error: unknown) => JSON.stringify(error));
+    expect(shown).toContain('[redacted]');
+    expect(shown).not.toContain(apiKey);
+  },
+);

@@ -8,6 +8,7 @@ from evermind._errors import NOTHING_DONE, EvermindError, Unavailable, class_of,
 from evermind._http.connection import Cancel, Response
 from evermind._http.endpoint import Endpoint, NotSent
 from evermind._http.request import Request
+from evermind._http.secrets import redact
 from evermind._time import now
 
 _CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
@@ -32,6 +33,8 @@ def _hint(failure: Exception) -> str:
 class Attempt:
     """A request to one endpoint, and later its outcome: `result` or `error`."""
 
+    api_key = ""
+    """The key of the request, which its error must not repeat."""
     client = ""
     operation = ""
     is_single = False
@@ -84,11 +87,13 @@ class Attempt:
     def answer(self, status: int, body: object, retry_after: float | None) -> None:
         """Take a parsed response."""
         if isinstance(body, dict):
-            if isinstance(code := body.get("code"), str):
-                message = str(body.get("message") or body.get("detail") or code)
+            if isinstance(body.get("code"), str):
+                problem = redact(body, self.api_key)
+                code = problem["code"]
+                message = str(problem.get("message") or problem.get("detail") or code)
                 if code == "wrong_cluster":
                     message += _CLUSTER_HINT
-                self._finish(class_of(code)(message, code, status, body, retry_after))
+                self._finish(class_of(code)(message, code, status, problem, retry_after))
                 return
             if 200 <= status < 300:
                 self.result = body

@@ -111,6 +111,7 @@ class Call:
             self._body = self._encode()
         endpoint = self._cluster.endpoint(self._turn)
         attempt = Attempt(request, self._body, self._turn, endpoint, self._wake)
+        attempt.api_key = self._cluster.api_key
         attempt.is_single = self._is_single
         attempt.is_fresh = request.trouble is not None or self._hedges > 0
         attempt.window_end = self._window_end

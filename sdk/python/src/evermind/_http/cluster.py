@@ -21,6 +21,7 @@ class Cluster:
         self.endpoints = [Endpoint(url, config.tls) for url in config.urls]
         # Clients with the same list must not all use its first node.
         self.turn = random.SystemRandom().randrange(len(self.endpoints))
+        self.api_key = api_key or ""
         self._headers = [("Authorization", f"Bearer {api_key}")] if api_key else []
         self._id = ""
 

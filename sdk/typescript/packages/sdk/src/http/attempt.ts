@@ -26,7 +26,7 @@ export class Attempt {
     const done = (response: HttpResponse | undefined, cause?: unknown) => {
       if (!scope.attempts.has(this)) return;
       this.#cancel = undefined;
-      const reply = response && read(request.base, response, this.sent);
+      const reply = response && read(request, response, this.sent);
       this.#settle(
         reply
           ? { reply, error: reply.error, broken: false }

@@ -1,6 +1,7 @@
 import { type Moment, moment } from '../clock.js';
 import type { Problem } from '../contract.js';
 import { type EvermindError, errorOf } from '../errors.js';
+import { redact } from './secrets.js';
 
 /** The status of an acquire that has to wait, and must be repeated as a single request to do so. */
 export const QUEUED = 202;
@@ -95,14 +96,18 @@ export function unreachable(url: string, cause: unknown): EvermindError {
   const {
     message,
     code,
+    rawPacket,
     cause: inner,
   } = (cause ?? {}) as {
     message?: string;
     code?: string;
-    cause?: { message?: string; code?: string };
+    rawPacket?: unknown;
+    cause?: { message?: string; code?: string; data?: unknown };
   };
   // If several addresses failed, there is a code but no message.
   const why = [inner?.message, inner?.code, message, code].find(Boolean) ?? String(cause);
+  // The errors of Node's HTTP parsers include the response, which may have a secret.
+  if (rawPacket ?? inner?.data) cause = why;
   return errorOf(`no node answered: ${new URL(url).origin}: ${why}`, { code: 'unreachable', cause });
 }
 
@@ -140,8 +145,8 @@ export function isTemporary({ reply, error }: Outcome): boolean {
   return [410, 421, 429, 503, 504].includes(status);
 }
 
-/** Parses the response of the endpoint `url` to a request that was sent at `sent`. */
-export function read(url: string, response: HttpResponse, sent: Moment): Reply {
+/** Parses the response to a request that was sent at `sent`. */
+export function read(request: HttpRequest, response: HttpResponse, sent: Moment): Reply {
   const { text, redirect } = response;
   const success = response.status >= 200 && response.status < 300;
   const received = moment();
@@ -159,16 +164,22 @@ export function read(url: string, response: HttpResponse, sent: Moment): Reply {
     message += '; hint: check the endpoints, or restart the client if its cluster was replaced';
   if (redirect) {
     // A redirect turns a POST into a GET, and another origin must not receive the API key.
-    message = `${new URL(url).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;
+    message = `${new URL(request.base).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;
     code = 'redirected';
   }
-  const error = errorOf(message, {
+  const details = {
     code,
     status,
     requestId: problem?.requestId,
     retryAfter: seconds >= 0 ? seconds * 1000 : undefined,
     body: problem ?? text,
-  });
+  };
+  // A proxy or another server may repeat the request in its response.
+  const key =
+    request.headers['Authorization']?.slice('Bearer '.length) ??
+    (parse(request.body ?? '')?.['apiKey'] as string | undefined) ??
+    '';
+  const error = errorOf(redact(message, key), redact(details, key));
   return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
 }
 

@@ -170,7 +170,7 @@ final class Lane {
   }
 
   /** Returns a reply for each operation, or null unless the response has exactly that many. */
-  private static List<Reply> split(Reply reply, int count) {
+  private List<Reply> split(Reply reply, int count) {
     if (reply.failure() != null || !(reply.json() instanceof JsonArray results)) {
       return null;
     }
@@ -180,7 +180,7 @@ final class Lane {
         return null;
       }
       double retryAfterMs = 1e3 * result.getDouble("retryAfter");
-      replies.add(Reply.of(status.intValue(), result.get("body"), retryAfterMs));
+      replies.add(Reply.of(status.intValue(), result.get("body"), retryAfterMs, sender.secrets));
     }
     return replies.size() == count ? replies : null;
   }

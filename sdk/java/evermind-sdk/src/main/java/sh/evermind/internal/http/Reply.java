@@ -16,14 +16,19 @@ public record Reply(Object json, Failure failure, Moment sent) {
   }
 
   /** Interprets a response, or the result of an operation in a batch. */
-  static Reply of(int status, Object json, double retryAfterMs) {
+  static Reply of(int status, Object json, double retryAfterMs, Secrets secrets) {
     Failure failure = null;
     if (json instanceof JsonObject body && body.get("code") instanceof String code) {
       String message = body.getString("message", body.getString("detail", code));
       if (code.equals("wrong_cluster")) {
         message += "; hint: check the endpoints, or restart the client if its cluster was replaced";
       }
-      failure = new Failure(code, message, status, retryAfterMs, null);
+      if (body.get("holder") instanceof JsonObject holder) {
+        // The error of an acquire quotes its holder.
+        holder.replaceAll((name, value) -> value instanceof String s ? secrets.redact(s) : value);
+      }
+      failure =
+          new Failure(secrets.redact(code), secrets.redact(message), status, retryAfterMs, null);
     } else if (status / 100 != 2) {
       String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";
       String message = "HTTP " + status + " without an Evermind error" + hint;

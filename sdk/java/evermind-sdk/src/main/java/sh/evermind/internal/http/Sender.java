@@ -23,6 +23,7 @@ import javax.net.ssl.SSLContext;
 final class Sender {
   private static final int RESPONSE_BYTES_MAX = 8 << 20;
 
+  final Secrets secrets;
   private final Loop loop;
   private final OwnedHttpClient http;
   private final String authorization;
@@ -32,6 +33,7 @@ final class Sender {
   Sender(Loop loop, String apiKey, SSLContext tls) {
     this.loop = loop;
     authorization = apiKey == null ? null : "Bearer " + apiKey;
+    secrets = new Secrets(apiKey);
     http = new OwnedHttpClient(tls, loop.workers());
   }
 
@@ -62,7 +64,7 @@ final class Sender {
       var response = http.client.send(build(request, cluster), handler);
       HttpHeaders headers = response.headers();
       double retryAfterMs = 1e3 * number(headers.firstValue("retry-after").orElse(""));
-      Reply reply = Reply.of(response.statusCode(), body.parse(), retryAfterMs);
+      Reply reply = Reply.of(response.statusCode(), body.parse(), retryAfterMs, secrets);
       loop.execute(() -> done.accept(checkCluster(response, reply)));
     } catch (IOException | InterruptedException | RuntimeException e) {
       Failure failure = body.isTooLarge ? Failure.NOT_UNDERSTOOD : failure(request, e);
@@ -112,7 +114,9 @@ final class Sender {
     return reply;
   }
 
-  private static Failure failure(Request request, Exception error) {
+  private Failure failure(Request request, Exception thrown) {
+    Exception error =
+        secrets.areIn(thrown) ? new IOException(secrets.redact(thrown.toString())) : thrown;
     for (Throwable cause = error; cause != null; cause = cause.getCause()) {
       if (cause instanceof CertificateException) {
         String message =
