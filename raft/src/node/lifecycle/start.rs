@@ -89,9 +89,10 @@ impl Node {
         let _ = storage.observer.0.set(Arc::clone(&state));
 
         // 3. Connect consensus and the peers.
+        let histories = storage.histories;
         let admission = PeerAdmission {
             state: Arc::clone(&state),
-            histories: Arc::clone(&storage.histories),
+            histories: Arc::clone(&histories),
             configured: config.initial_cluster.keys().copied().collect(),
         };
         let identity = identity(&config, &dir, storage.last);
@@ -108,7 +109,7 @@ impl Node {
             raft: raft.clone(),
             snapshots: Arc::clone(&snapshots),
             endpoint: Arc::clone(&endpoint),
-            histories: Arc::clone(&storage.histories),
+            histories: Arc::clone(&histories),
             own: Arc::clone(&own),
         });
         let bootstrap = bootstrap(&config, &dir);
@@ -130,23 +131,14 @@ impl Node {
 
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
-        let shared = || (Arc::clone(&state), raft.clone(), peers.clone());
         let read_barrier = ReadBarrier::start(Arc::clone(&state), raft.clone(), peers.clone());
         let is_caught_up = Arc::new(AtomicBool::new(false));
-        start_cluster_tasks(&background, shared(), terms, queue);
-        start_peer_tasks(
-            &background,
-            &state,
-            &peers,
-            &storage.histories,
-            &storage.log,
-        );
+        let shared = (Arc::clone(&state), raft.clone(), peers.clone());
+        start_cluster_tasks(&background, shared, terms, queue, bootstrap);
+        start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
         background.spawn(seeds.run());
         let endpoint = Arc::clone(peers.endpoint());
         background.spawn(own_name::run(Arc::clone(&state), endpoint, config.name));
-        let leader_tasks =
-            LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
-        background.spawn(leader_tasks.run());
         background.spawn(tasks::catch_up::run(
             Arc::clone(&state),
             read_barrier.clone(),
@@ -165,7 +157,7 @@ impl Node {
                 state,
                 raft,
                 peers,
-                histories: storage.histories,
+                histories,
                 read_barrier,
                 is_caught_up,
                 timing: timing.profile,
@@ -295,6 +287,7 @@ fn start_cluster_tasks(
     (state, raft, peers): (Arc<NodeState>, Raft, PeerClient),
     terms: members::Terms,
     queue: ProposerQueue,
+    bootstrap: Bootstrap,
 ) {
     let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
     background.spawn(proposer);
@@ -309,6 +302,8 @@ fn start_cluster_tasks(
     ));
     let elections = elections::run(Arc::clone(&state), raft.clone(), timing, preference);
     background.spawn(elections);
+    let leader_tasks = LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
+    background.spawn(leader_tasks.run());
     background.spawn(tasks::heartbeats::run(raft.clone(), timing.heartbeat));
     background.spawn(tasks::disk_stall::step_down(
         Arc::clone(&state),
