@@ -27,7 +27,10 @@ pub(super) async fn if_empty(
     let admin = directory.trusted_by(admin)?;
     let coordinator = &admin.endpoints()[0];
     loop {
-        match admin.bootstrap(coordinator, &members, None, None).await {
+        match admin
+            .bootstrap(coordinator, &members, None, None, &[], &[])
+            .await
+        {
             Err(error) if error.is_temporary() => tokio::time::sleep(RETRY_AFTER).await,
             outcome => return outcome.map(drop).map_err(to_failure),
         }
