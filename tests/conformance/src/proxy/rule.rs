@@ -31,7 +31,7 @@ pub(crate) struct Rule {
     /// Acts as a node of the cluster `ID/FIRST`: refuses a request that names another cluster, and
     /// puts this value into the response. With `-`, acts as a release without `Evermind-Cluster`.
     pub(crate) cluster: Option<String>,
-    /// The ids of the clusters that `cluster` has succeeded. Requests that name them are served.
+    /// The ids of the clusters that `cluster` has succeeded.
     pub(crate) ancestors: Vec<String>,
 }
 
@@ -70,8 +70,7 @@ impl Rule {
     /// Returns the refusal of a request that names the cluster `named`, if the rule acts as another.
     pub(super) fn wrong_cluster(&self, named: Option<&str>) -> Option<Reply> {
         let (own, _) = self.cluster.as_ref()?.split_once('/')?;
-        let named = named?;
-        (named != own && !self.ancestors.iter().any(|id| id == named)).then(|| Reply {
+        (named? != own).then(|| Reply {
             status: 421,
             code: Some("wrong_cluster".to_owned()),
             body: Value::Null,
