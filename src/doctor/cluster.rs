@@ -42,7 +42,7 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
         return vec![of_failure("cluster", failure)];
     }
     let mut findings = Vec::new();
-    findings.extend(older_cluster(&client, &views));
+    findings.extend(other_cluster(&client, &views));
     findings.extend(majority::check(&views));
     findings.extend(views::stalled(&views).into_iter().map(|message| {
         let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
@@ -129,15 +129,15 @@ fn silent((endpoint, view): View, is_operator: bool) -> Option<Finding> {
     ))
 }
 
-/// Fails the check if the nodes belong to an older cluster than the context records.
-fn older_cluster(client: &Client, views: &[View]) -> Option<Finding> {
+/// Fails the check if the nodes belong to another cluster than the context records.
+fn other_cluster(client: &Client, views: &[View]) -> Option<Finding> {
     let expected = format!("{:08x}", client.cluster_identity()?.id);
     let mut found = views::known(views).map(|info| &info.cluster_id);
     let found = found.find(|id| !id.is_empty() && **id != expected)?;
     Some(Finding::error(
         "cluster",
         format!(
-            "the nodes belong to the cluster {found}, but the context records the newer cluster {expected}"
+            "the nodes belong to the cluster {found}, but the context records the cluster {expected}"
         ),
         "stop these nodes if their cluster was restored or replaced; otherwise run `evermind context set --forget-cluster`",
     ))
