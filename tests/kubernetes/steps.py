@@ -2,6 +2,8 @@
 
 import uuid
 
+import manifests
+import mistakes
 from release import NAME, NAMESPACE
 from support import run, until
 
@@ -123,11 +125,17 @@ def own_certificate(release):
 
 STEPS = [
     install,
+    *manifests.STEPS,
+    mistakes.rollback_of_broken_pod,
+    mistakes.rollback_keeps_secret,
+    mistakes.refused_upgrade_changes_nothing,
+    mistakes.rollback_of_single_node,
     deleted_pod,
     deleted_volume,
     scaling,
     rolling_upgrade,
     upgrade_without_failure_tolerance,
+    mistakes.reinstall_with_too_few_replicas,
     reinstall,
     all_volumes_lost,
     own_certificate,
