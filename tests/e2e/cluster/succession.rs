@@ -130,7 +130,9 @@ fn a_drill_at_a_seed_has_no_peers_and_no_api_keys() {
     start_restored(&cluster, 3, "--drill");
     reports(&cluster, 3, READY);
     assert_eq!(cluster.client(3).acquire(&json!({"key": "k"})).status, 401);
-    assert_eq!(cluster.status(3).unwrap().get("ancestors"), None);
+    let status = cluster.admin(3, "GET", "/admin/cluster", &json!({}));
+    assert_ne!(status.text("clusterId"), id);
+    assert_eq!(status.json().get("ancestors"), None);
     assert!(std::net::TcpStream::connect(cluster.peer_address(3)).is_err());
     assert_eq!(cluster.id(cluster.leader_among(&[1, 2])), id);
 }

@@ -26,7 +26,7 @@ fn bytes_in(path: &Path) -> u64 {
 #[track_caller]
 fn send(client: &Client, op: &str, status: u16, bodies: impl Iterator<Item = Value>) {
     let operations: Vec<_> = bodies.map(|body| json!({"op": op, "body": body})).collect();
-    for batch in operations.chunks(32) {
+    for batch in operations.chunks(16) {
         let answer = client.post("/v1/batch", &json!(batch));
         assert!(
             (0..batch.len()).all(|at| answer.json()[at]["status"] == status),
@@ -43,7 +43,7 @@ fn the_largest_records_do_not_fill_the_disk() {
     let client = cluster.client(1);
     let key = |lock: usize| format!("{lock:k>500}");
     let uuid = |holder: usize| format!("{holder:u>128}");
-    let metadata = json!({"note": "m".repeat(250)});
+    let metadata = json!({"note": "m".repeat(900)});
     let reader = |lock, holder| json!({"key": key(lock), "uuid": uuid(holder), "mode": "shared", "lease": HOUR_MS, "metadata": metadata});
     for lock in 0..locks {
         send(
@@ -73,7 +73,7 @@ fn the_largest_records_do_not_fill_the_disk() {
         send(&client, "extend", 200, scattered);
         let waiters = (0..locks).map(|lock| json!({"key": key(lock), "uuid": uuid(readers + round), "retryAttempts": 1, "retryDelay": 5_000, "metadata": metadata}));
         send(&client, "acquire", 202, waiters);
-        let keys: Vec<_> = (0..24).map(|n| key(locks + 24 * round + n)).collect();
+        let keys: Vec<_> = (0..8).map(|n| key(locks + 8 * round + n)).collect();
         assert_eq!(
             client
                 .acquire(&json!({"keys": keys, "lease": 2_000}))
