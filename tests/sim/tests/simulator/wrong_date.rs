@@ -1,7 +1,6 @@
 //! A cluster sets a wrong date back, but not on the word of one machine.
 
 use evermind_lock::command::Action;
-use evermind_raft::node::Clocks as _;
 use evermind_sim::node::NODES;
 use evermind_sim::rng::Rng;
 use evermind_sim::trace::Trace;
@@ -20,7 +19,7 @@ fn the_date_goes_back_once_a_majority_of_the_clocks_has() {
     }
     let leader = world.leader().unwrap();
     let follower = world.others(leader)[0];
-    let start_ms = world.places[&leader].host.clock().wall_ms();
+    let start_ms = world.node(leader).unwrap().status().date_ms;
     // Sets the error of some clocks, and returns the error of the date 3 s later, both in minutes.
     let mut set = |ids: &[u64], minutes: i64| {
         for id in ids {
