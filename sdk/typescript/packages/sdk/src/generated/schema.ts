@@ -1230,7 +1230,8 @@ export interface paths {
         /**
          * Finish an upgrade
          * @description Raises the cluster version (`level`) to the highest version that every member supports. After
-         *     that, nodes cannot be downgraded to a release that does not support it.
+         *     that, nodes cannot be downgraded to a release that does not support it. Without `force`,
+         *     nothing changes unless every member responds.
          */
         post: operations["raiseLevel"];
         delete?: never;
@@ -1750,6 +1751,8 @@ export interface components {
              *     has a new id.
              */
             clusterId: string;
+            /** @description The ids of up to 16 clusters that this cluster has succeeded. Absent if there are none. */
+            ancestors?: string[];
             /**
              * @description The node's current Raft role.
              *
@@ -1808,6 +1811,12 @@ export interface components {
              *     from a backup or replaces a lost cluster. 0 at all other times.
              */
             holdOffMs: number;
+            /**
+             * Format: int64
+             * @description The cluster's date, by which licences and API keys expire, in ms since 1970. It advances only
+             *     with log entries, so it lags in an idle cluster. Absent up to release 0.2.0.
+             */
+            dateMs?: number;
             /**
              * @description True if a write to the node's data directory has been pending for 3 s or longer. Such a node
              *     is not ready and does not act as leader.
@@ -3421,6 +3430,7 @@ export interface components {
         /** @description `api_key_not_found`: The licence has no such API key (200 with `softFail`) */
         ApiKeyNotFoundSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3434,6 +3444,7 @@ export interface components {
         /** @description `audit_dropped`: These events are no longer in the audit log */
         AuditDropped: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3446,6 +3457,7 @@ export interface components {
         /** @description `body_too_large`: The body is too large */
         BodyTooLarge: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3458,6 +3470,7 @@ export interface components {
         /** @description `body_too_large`: The body is too large */
         BodyTooLargeLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3471,6 +3484,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         ClusterConflict: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3483,6 +3497,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         ClusterConflictLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3496,6 +3511,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         ClusterConflictSoft: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3508,6 +3524,7 @@ export interface components {
         /** @description `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         ClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3521,6 +3538,7 @@ export interface components {
         /** @description `cursor_gone`: The events after this cursor are no longer on this node */
         CursorGone: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3533,6 +3551,7 @@ export interface components {
         /** @description `idempotency_mismatch`: The Idempotency-Key was used for another request (200 with `softFail`) */
         IdempotencyMismatchSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3546,6 +3565,7 @@ export interface components {
         /** @description `internal`: Internal error on this node; nothing was done (200 with `softFail`) */
         InternalSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3559,6 +3579,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid */
         InvalidRequest: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3571,6 +3592,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid */
         InvalidRequestLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3584,6 +3606,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
         InvalidRequestSoft: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3596,6 +3619,7 @@ export interface components {
         /** @description `invalid_request`: The request is invalid (200 with `softFail`) */
         InvalidRequestSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3609,6 +3633,7 @@ export interface components {
         /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         KindMismatchOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3622,6 +3647,7 @@ export interface components {
         /** @description `kind_mismatch`: The key cannot be a lock and a semaphore at once (200 with `softFail`); `limit_mismatch`: The semaphore has a different limit (200 with `softFail`); `uuid_in_use`: The uuid already holds or waits for the lock with different options (200 with `softFail`); `would_deadlock`: A shared lock cannot be upgraded to exclusive (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`); `operation_stale`: The client has already acknowledged or abandoned this operation; this request was not applied (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         KindMismatchOrLimitMismatchOrUuidInUseOrWouldDeadlockOrGrantEndedOrOperationStaleOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3635,6 +3661,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked */
         LicenceInactive: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3647,6 +3674,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
         LicenceInactiveOrForbidden: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3659,6 +3687,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked; `forbidden`: The API key lacks the required permission */
         LicenceInactiveOrForbiddenLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3672,6 +3701,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`); `forbidden`: The API key lacks the required permission (200 with `softFail`) */
         LicenceInactiveOrForbiddenSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3685,6 +3715,7 @@ export interface components {
         /** @description `licence_inactive`: The licence is expired or revoked (200 with `softFail`) */
         LicenceInactiveSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3698,6 +3729,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `api_key_not_found`: The licence has no such API key; `not_found`: The path does not exist */
         LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3711,6 +3743,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
         LicenceNotFoundOrNotFound: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3723,6 +3756,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist; `not_found`: The path does not exist */
         LicenceNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3736,6 +3770,7 @@ export interface components {
         /** @description `licence_not_found`: The licence does not exist (200 with `softFail`); `not_found`: The path does not exist */
         LicenceNotFoundOrNotFoundSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3749,6 +3784,7 @@ export interface components {
         /** @description `licence_inactive`: The licence key is invalid */
         LicenceUnknownLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3763,6 +3799,7 @@ export interface components {
         /** @description `lock_held`: Another client holds the lock (200 with `softFail`); `evicted`: The waiter was evicted (200 with `softFail`) */
         LockHeldOrEvictedSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3777,6 +3814,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held */
         LockNotFound: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3789,6 +3827,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held */
         LockNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3802,6 +3841,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
         LockNotFoundOrNotFound: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3814,6 +3854,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held; `not_found`: The path does not exist */
         LockNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3827,6 +3868,7 @@ export interface components {
         /** @description `lock_not_found`: The lock is not held (200 with `softFail`) */
         LockNotFoundSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3840,6 +3882,7 @@ export interface components {
         /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
         MemberNotFoundOrNotFoundSoft: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3852,6 +3895,7 @@ export interface components {
         /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
         MemberNotFoundOrNotFoundSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3865,6 +3909,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNoClusterOrNotReadyOrStopping: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3878,6 +3923,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNoClusterOrNotReadyOrStoppingLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3892,6 +3938,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3906,6 +3953,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `restoring`: The cluster replaces a lost cluster and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNoClusterOrRestoringOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3920,6 +3968,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNoClusterOrStopping: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3933,6 +3982,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrNoClusterOrStoppingLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3947,6 +3997,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNoClusterOrStoppingSoft: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3960,6 +4011,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrNoClusterOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -3974,6 +4026,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done; `stopping`: This node is shutting down; nothing was done */
         NoLeaderOrStopping: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -3987,6 +4040,7 @@ export interface components {
         /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
         NoLeaderOrStoppingSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4001,6 +4055,7 @@ export interface components {
         /** @description `not_found`: The path does not exist */
         NotFound: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4013,6 +4068,7 @@ export interface components {
         /** @description `not_found`: The path does not exist */
         NotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4026,6 +4082,7 @@ export interface components {
         /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `cluster_conflict`: The change conflicts with the current cluster state; nothing was done (200 with `softFail`) */
         NotOwnerOrForceReleasedOrClusterConflictSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4039,6 +4096,7 @@ export interface components {
         /** @description `not_owner`: Another uuid holds the lock (200 with `softFail`); `force_released`: The lock was force-released (200 with `softFail`); `session_lock`: The lock is tied to a session and has no lease (200 with `softFail`); `max_hold`: The lease cannot be extended any further (200 with `softFail`); `grant_ended`: The grant of the retried request has expired or was released (200 with `softFail`) */
         NotOwnerOrForceReleasedOrSessionLockOrMaxHoldOrGrantEndedSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4052,6 +4110,7 @@ export interface components {
         /** @description `not_ready`: This node cannot serve the request now, another one may; nothing was done */
         NotReady: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -4065,6 +4124,7 @@ export interface components {
         /** @description `outcome_unknown`: The outcome of the request is unknown */
         OutcomeUnknownLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4078,6 +4138,7 @@ export interface components {
         /** @description `quota_exceeded`: The quota of the licence is used up (200 with `softFail`) */
         QuotaExceededSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4092,6 +4153,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests */
         RateLimited: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
@@ -4107,6 +4169,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests */
         RateLimitedLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4123,6 +4186,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
         RateLimitedOrLimitReached: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
@@ -4138,6 +4202,7 @@ export interface components {
         /** @description `rate_limited`: Too many requests; `limit_reached`: A limit is reached */
         RateLimitedOrLimitReachedLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4154,6 +4219,7 @@ export interface components {
         /** @description `request_timeout`: The body did not arrive in time */
         RequestTimeout: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4166,6 +4232,7 @@ export interface components {
         /** @description `request_timeout`: The body did not arrive in time */
         RequestTimeoutLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4179,6 +4246,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist */
         SessionNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4192,6 +4260,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist; `not_found`: The path does not exist */
         SessionNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4205,6 +4274,7 @@ export interface components {
         /** @description `session_not_found`: The session has expired, was closed, or does not exist (200 with `softFail`) */
         SessionNotFoundSoftLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4218,6 +4288,7 @@ export interface components {
         /** @description A failure, if `softFail` is set */
         SoftFailure: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
@@ -4231,6 +4302,7 @@ export interface components {
         /** @description A failure, if `softFail` is set */
         SoftFailureLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4245,6 +4317,7 @@ export interface components {
         /** @description `token_mismatch`: The fencing token is not the current holder's; `cluster_conflict`: The change conflicts with the current cluster state; nothing was done */
         TokenMismatchOrClusterConflictLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4258,6 +4331,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid */
         Unauthorized: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
@@ -4271,6 +4345,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid */
         UnauthorizedLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4285,6 +4360,7 @@ export interface components {
         /** @description `unauthorized`: The key or token is missing or invalid; `licence_inactive`: The licence key is invalid */
         UnauthorizedOrLicenceUnknown: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
@@ -4298,6 +4374,7 @@ export interface components {
         /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaType: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4310,6 +4387,7 @@ export interface components {
         /** @description `unsupported_media_type`: The body is not uncompressed JSON */
         UnsupportedMediaTypeLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4323,6 +4401,7 @@ export interface components {
         /** @description `waiter_not_found`: No waiter has this ticket */
         WaiterNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4336,6 +4415,7 @@ export interface components {
         /** @description `waiter_not_found`: No waiter has this ticket; `not_found`: The path does not exist */
         WaiterNotFoundOrNotFoundLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4349,6 +4429,7 @@ export interface components {
         /** @description `wrong_cluster`: The request names another cluster; nothing was done */
         WrongCluster: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4361,6 +4442,7 @@ export interface components {
         /** @description `wrong_cluster`: The request names another cluster; nothing was done */
         WrongClusterLogged: {
             headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Region": components["headers"]["Region"];
@@ -4388,7 +4470,9 @@ export interface components {
     headers: {
         /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, and if it differs significantly from the requested lease. */
         Advice: string;
-        /** @description `ID/FIRST`: the id of the cluster, and the fencing token with which it began, or 0 if that is not recorded. A cluster that was bootstrapped or restored later has a higher first token. Absent if the node has no cluster yet. */
+        /** @description The ids of up to 16 clusters that this cluster has succeeded, separated by commas. A client moves to another cluster only if its own is listed. Absent if there are none. */
+        Ancestors: string;
+        /** @description `ID/FIRST`: the id of the cluster, and the fencing token with which it began, or 0 if that is not recorded. Absent if the node has no cluster yet. */
         Cluster: string;
         /** @description The index of the Raft log entry that decided the request. Absent if no entry did. */
         LogIndex: number;
@@ -4426,6 +4510,7 @@ export interface operations {
             /** @description The process is alive */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4466,6 +4551,7 @@ export interface operations {
             200: {
                 headers: {
                     "Evermind-Advice": components["headers"]["Advice"];
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4521,6 +4607,7 @@ export interface operations {
             /** @description The lease is extended; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4574,6 +4661,7 @@ export interface operations {
             /** @description The lock is released; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4621,6 +4709,7 @@ export interface operations {
             /** @description The result of each operation */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4669,6 +4758,7 @@ export interface operations {
             /** @description A page of locks, or one lock if `key` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4711,6 +4801,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4756,6 +4847,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4803,6 +4895,7 @@ export interface operations {
             /** @description The lock is held */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4846,6 +4939,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4891,6 +4985,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -4940,6 +5035,7 @@ export interface operations {
             /** @description The lock is held */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4984,6 +5080,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5030,6 +5127,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5085,6 +5183,7 @@ export interface operations {
             /** @description A page of locks, or one lock if `key` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5129,6 +5228,7 @@ export interface operations {
             /** @description The lock is released */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5176,6 +5276,7 @@ export interface operations {
             /** @description The limit is changed; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5227,6 +5328,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5273,6 +5375,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5316,6 +5419,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5362,6 +5466,7 @@ export interface operations {
             /** @description A page of waiters */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5401,6 +5506,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5444,6 +5550,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5485,6 +5592,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5529,6 +5637,7 @@ export interface operations {
             /** @description The waiter is removed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5569,6 +5678,7 @@ export interface operations {
             /** @description The blockers, also of a free lock */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5606,6 +5716,7 @@ export interface operations {
             /** @description The deadlocks */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5647,6 +5758,7 @@ export interface operations {
             /** @description A page of sessions */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5691,6 +5803,7 @@ export interface operations {
             /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5738,6 +5851,7 @@ export interface operations {
             /** @description The session is open; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5785,6 +5899,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5827,6 +5942,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5865,6 +5981,7 @@ export interface operations {
             /** @description The session is open */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -5915,6 +6032,7 @@ export interface operations {
             /** @description An endless stream of events, or one batch if `wait` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5965,6 +6083,7 @@ export interface operations {
             /** @description A page of records */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6000,6 +6119,7 @@ export interface operations {
             /** @description The cluster status */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6038,6 +6158,7 @@ export interface operations {
             /** @description The costs and the advice */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6079,6 +6200,7 @@ export interface operations {
             /** @description The statistics of each lock */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6116,6 +6238,7 @@ export interface operations {
             /** @description The acquires */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6150,6 +6273,7 @@ export interface operations {
             /** @description The licence */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6187,6 +6311,7 @@ export interface operations {
             /** @description The new API key; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6233,6 +6358,7 @@ export interface operations {
             /** @description The API key is deleted */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6276,6 +6402,7 @@ export interface operations {
             /** @description A page of licences */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6315,6 +6442,7 @@ export interface operations {
             /** @description The new licence */
             201: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6358,6 +6486,7 @@ export interface operations {
             /** @description The licence */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6394,6 +6523,7 @@ export interface operations {
             /** @description The licence is revoked */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6435,6 +6565,7 @@ export interface operations {
             /** @description The licence is updated */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6478,6 +6609,7 @@ export interface operations {
             /** @description The API key is deleted */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6514,6 +6646,7 @@ export interface operations {
             /** @description The usage */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6555,6 +6688,7 @@ export interface operations {
             /** @description The blockers, also of a free lock */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6596,6 +6730,7 @@ export interface operations {
             /** @description A page of deadlocks */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6639,6 +6774,7 @@ export interface operations {
             /** @description A page of sessions */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6678,6 +6814,7 @@ export interface operations {
             /** @description The session is closed */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -6726,6 +6863,7 @@ export interface operations {
             /** @description An endless stream of events, or one batch if `wait` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6779,6 +6917,7 @@ export interface operations {
             /** @description A page of records */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6819,6 +6958,7 @@ export interface operations {
             /** @description The events, oldest first */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6854,6 +6994,7 @@ export interface operations {
             /** @description The backup */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6887,6 +7028,7 @@ export interface operations {
             /** @description The cluster status */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6908,8 +7050,12 @@ export interface operations {
             query: {
                 /** @description The peer addresses (`host:port`) of 1 to 64 initial members, separated by commas. */
                 members: string;
-                /** @description The time in ms for which the cluster grants no new locks, up to 24 h. The default is 0, or with a backup its longest recent lease. */
+                /** @description The time in ms for which the cluster grants no new locks, up to 24 h. The default is 0. For a successor it is the longest recent lease in its backup, and at least 30 s. */
                 holdOff?: number;
+                /** @description Up to 7 lost clusters (`ID` or `ID/FIRST`, separated by commas) whose clients move to the new cluster. The cluster of a backup is always an ancestor. */
+                ancestors?: string;
+                /** @description Like `ancestors`, but the nodes of these clusters stop even if they have a leader. Required if a seed does not respond. */
+                supersede?: string;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -6929,6 +7075,7 @@ export interface operations {
             /** @description The node belongs to this cluster */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -6972,6 +7119,7 @@ export interface operations {
             /** @description The key was added, now or earlier */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -7018,6 +7166,7 @@ export interface operations {
             /** @description The change is recorded */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -7060,6 +7209,7 @@ export interface operations {
             /** @description The token; or a failure, if `softFail` is set */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
@@ -7107,6 +7257,7 @@ export interface operations {
             /** @description The requested role is recorded */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -7150,6 +7301,7 @@ export interface operations {
             /** @description Leadership has moved to the requested node, or to any other node */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -7186,6 +7338,7 @@ export interface operations {
             /** @description The hold-off has ended, or there was none */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -7205,7 +7358,10 @@ export interface operations {
     };
     raiseLevel: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Proceed although a member is down. It can then return only with the new release. */
+                force?: boolean;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -7220,6 +7376,7 @@ export interface operations {
             /** @description The cluster version is raised, or was already current */
             204: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
                     "Evermind-Region": components["headers"]["Region"];
@@ -7254,6 +7411,7 @@ export interface operations {
             /** @description The node is ready */
             200: {
                 headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
