@@ -28,6 +28,9 @@ const REQUEST_COST: Duration = Duration::from_micros(250);
 /// The cap on the time charged for one step of a large read. A step that takes longer is assumed to
 /// have been interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
+/// The time for which an identity can save up its share. An identity with short steps needs this
+/// to catch up after it has waited for the long steps of others.
+const SAVED_MAX: Duration = Duration::from_secs(1);
 
 /// Divides a node's time budget for large reads fairly between identities.
 pub(crate) struct TimeShares {
@@ -46,7 +49,8 @@ type Queue = Mutex<Option<Step>>;
 /// The latest step of an identity.
 #[derive(Clone, Copy)]
 struct Step {
-    began: Instant,
+    /// The time from which the share of the identity pays for the step.
+    charged_from: Instant,
     /// The time in which the whole budget recovers from the step.
     recovery: Duration,
 }
@@ -89,9 +93,10 @@ impl TimeShares {
         // An identity has at most one step in the node's queue, so identities take turns.
         let mut latest = own.lock().await;
         let _contender = Arc::clone(&self.contenders);
-        if let Some(step) = *latest {
-            self.pay_for(step).await;
-        }
+        let charged_from = match *latest {
+            Some(step) => self.pay_for(step).await,
+            None => Instant::now(),
+        };
         let mut paid_at = self.paid_at.lock().await;
         if *paid_at > Instant::now() + AHEAD_MAX {
             sleep_until(*paid_at - AHEAD_MAX).await;
@@ -102,18 +107,23 @@ impl TimeShares {
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
         let recovery = cost * DIVISOR;
         *paid_at = began.max(*paid_at) + recovery;
-        *latest = Some(Step { began, recovery });
+        *latest = Some(Step {
+            charged_from,
+            recovery,
+        });
         result
     }
 
-    /// Waits until one contender's share of the budget has recovered from `step`.
-    async fn pay_for(&self, step: Step) {
+    /// Waits until one contender's share of the budget has recovered from `step`. Returns the time
+    /// since which the share is unused.
+    async fn pay_for(&self, step: Step) -> Instant {
         loop {
             let contenders = u32::try_from(Arc::strong_count(&self.contenders) - 1);
-            let paid_at = step.began + step.recovery * contenders.expect("one for each licence");
+            let contenders = contenders.expect("at most one for each licence");
+            let paid_at = step.charged_from + step.recovery * contenders;
             let now = Instant::now();
             if paid_at <= now + AHEAD_MAX {
-                return;
+                return paid_at + (now - paid_at).saturating_sub(SAVED_MAX);
             }
             // The share grows when other identities finish.
             let recount_at = now + step.recovery.max(AHEAD_MAX);
