@@ -7,6 +7,7 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::command::{Ended, run};
@@ -124,8 +125,8 @@ fn a_reload_applies_a_valid_file_and_ends_the_access_of_the_old_token() {
     machine.run("serve --check --name other").failed(1, "other");
 
     let status = || Request::get("/admin/cluster");
-    let login = Request::new("POST", "/console/session").with("x-evermind-console", "1");
-    let login = machine.answers(&login.bearer(OLD), 200);
+    let login = Request::json("/console/session", &json!({ "secret": OLD }));
+    let login = machine.answers(&login.with("x-evermind-console", "1"), 200);
     let cookie = login.header("set-cookie").unwrap().split(';').next();
     let browser = status()
         .with("x-evermind-console", "1")
@@ -149,7 +150,7 @@ fn a_reload_applies_a_valid_file_and_ends_the_access_of_the_old_token() {
     machine.answers(&Request::get("/v1/locks").bearer(API_KEY), 429);
     let mut events = String::new();
     stream.read_to_string(&mut events).unwrap();
-    assert!(events.contains("the admin token was removed"), "{events}");
+    assert!(events.contains(r#""error","status":401"#), "{events}");
 }
 
 #[test]
