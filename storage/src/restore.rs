@@ -96,7 +96,7 @@ impl OldState {
     /// cluster's ancestors, and of the clusters that the operator has `given`.
     #[must_use]
     pub fn into_successor(mut self, given: &[Ancestor]) -> Self {
-        let lineage = self.table.lineage().of_successor(self.cluster, given);
+        let lineage = self.table.successor_lineage(self.cluster, given);
         self.table = self.table.with_lineage(lineage);
         self
     }

@@ -7,7 +7,7 @@ use super::LockTable;
 use crate::ids::NodeId;
 use crate::level::{LEVEL_2, LEVEL_3};
 use crate::limits::MEMBERS_MAX;
-use crate::lineage::Lineage;
+use crate::lineage::{Ancestor, Lineage};
 use crate::member::{Member, Role};
 use crate::names::NodeName;
 use crate::record::{ClaimId, Record, RecordKey};
@@ -26,6 +26,11 @@ pub struct Restoration {
 }
 
 impl LockTable {
+    /// Returns `true` if the cluster has not served yet: its first leader records its disk at once.
+    pub fn is_unused(&self) -> bool {
+        self.members().all(|member| member.disk.is_none())
+    }
+
     /// Returns the clusters that this cluster has succeeded.
     pub fn lineage(&self) -> &Lineage {
         &self.state.lineage
@@ -43,6 +48,22 @@ impl Frozen {
     /// Returns the clusters that this cluster has succeeded.
     pub fn lineage(&self) -> &Lineage {
         &self.lineage
+    }
+
+    /// Returns the lineage of a successor of this table's `cluster`. `given` are the ancestors that the
+    /// operator adds.
+    pub fn successor_lineage(&self, cluster: [u8; 16], given: &[Ancestor]) -> Lineage {
+        // A restore that never served has replaced nothing, so its parent stays the direct ancestor.
+        let is_unused = self.members.values().all(|member| member.disk.is_none());
+        let parent = self.lineage.ancestors.first().filter(|_| is_unused);
+        let lineage = self.lineage.of_successor(cluster, given);
+        Lineage::new(parent.copied().into_iter().chain(lineage.ancestors))
+    }
+
+    /// Returns the recorded peer addresses of the members, as `host:port`.
+    pub fn peer_addresses(&self) -> Vec<String> {
+        let peers = self.members.values().map(|member| member.info.peer.clone());
+        peers.filter(|peer| !peer.is_empty()).collect()
     }
 
     /// Sets the lineage of the cluster that [`Frozen::into_restored`] creates, and raises a cluster

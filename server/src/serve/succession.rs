@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use evermind_lock::lineage::Lineage;
+use evermind_lock::table::Frozen;
 use evermind_process::exit::Failure;
 use evermind_process::say;
 use evermind_raft::node::{SeedClient, SuccessionError};
@@ -14,14 +14,14 @@ use crate::config::ServeConfig;
 use crate::settings::layers;
 use crate::tls::{Credentials, PeerTls};
 
-/// Checks that a cluster with this `lineage` may start at the seeds in a node's TOML `file` and
+/// Checks that a cluster from `table` may start at the seeds in a node's TOML `file` and
 /// environment variables. Only warns if those have no seeds: the node asks again when it starts.
 ///
 /// # Errors
 /// If the settings are invalid, or a seed may belong to a running cluster.
 pub async fn check_succession(
     file: Option<&Path>,
-    lineage: &Lineage,
+    table: &Frozen,
     connector: Arc<dyn Connect>,
 ) -> Result<(), Failure> {
     let mut settings = layers::file_and_variables(file)?;
@@ -50,11 +50,11 @@ pub async fn check_succession(
     };
     let mut seeds: Vec<_> = seeds.iter().map(ToString::to_string).collect();
     let client = SeedClient::new(config.cluster_secret, security, connector, config.timing);
-    let mut checked = client.check_succession(&seeds, lineage).await;
+    let mut checked = client.check_succession(&seeds, table).await;
     // This machine's node is stopped, so its silence means nothing.
     if let Err(SuccessionError::Silent { .. }) = checked {
         seeds.retain(|seed| !own.contains(seed));
-        checked = client.check_succession(&seeds, lineage).await;
+        checked = client.check_succession(&seeds, table).await;
     }
     checked.map_err(|error| {
         Failure::new(format!("no cluster was created: {error}")).hint(error.hint())

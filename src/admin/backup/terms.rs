@@ -70,14 +70,8 @@ impl Terms {
             is_named: true,
         };
         let old = old.into_successor(&self.supersede.iter().map(named).collect::<Vec<_>>());
-        if !self.preview {
-            let check = check_succession(
-                self.config.as_deref(),
-                old.table.lineage(),
-                Arc::new(TcpWithDns),
-            );
-            single_threaded()?.block_on(check)?;
-        }
+        let check = check_succession(self.config.as_deref(), &old.table, Arc::new(TcpWithDns));
+        single_threaded()?.block_on(check)?;
         Ok(old)
     }
 

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::harness::command::Ended;
 use crate::harness::http::Request;
+use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(30);
@@ -70,12 +71,14 @@ fn a_restore_beside_a_leader_is_refused_and_stops_no_node() {
     restore(&cluster, 3, &flags).failed(1, "has a leader");
     assert!(!cluster.node(3).data_dir.exists());
 
-    start_restored(&cluster, 3, "");
+    start_restored(&cluster, 3, &format!("--supersede {id}"));
     reports(&cluster, 3, "has a leader");
     for machine in [1, 2] {
         assert!(cluster.log_says(machine, "a seed belongs to another cluster", SOON));
     }
-    // Nor after a power cut, when they have no leader at first.
+    // Without the flag, not even after a power cut, when they have no leader at first.
+    cluster.kill(3);
+    start_restored(&cluster, 3, "");
     cluster.kill(1);
     cluster.kill(2);
     cluster.node(1).start();
@@ -118,9 +121,11 @@ fn restores_on_two_machines_wait_unless_one_names_the_other() {
     reports(&cluster, 2, "has a leader");
 
     cluster.kill(2);
+    cluster.kill(1);
     start_restored(&cluster, 2, &format!("--supersede {id},{first}"));
-    is_superseded(&cluster, 1);
     reports(&cluster, 2, READY);
+    cluster.node(1).start();
+    is_superseded(&cluster, 1);
 }
 
 #[test]
@@ -154,4 +159,33 @@ fn lost_disks_that_return_do_not_start() {
     fs::rename(&lost, &cluster.node(2).data_dir).unwrap();
     cluster.node(2).start();
     is_superseded(&cluster, 2);
+}
+
+#[test]
+fn members_that_are_no_seeds_are_asked_too() {
+    let (cluster, _) = backed_up();
+    cluster.kill(3);
+    cluster.leader_among(&[1, 2]);
+    assert!(restore(&cluster, 3, "").status.success());
+    let mut alone = evermind();
+    alone.env("EVERMIND_SEEDS", cluster.peer_address(3).to_string());
+    cluster.node(3).start_as(alone);
+    reports(&cluster, 3, "has a leader");
+}
+
+#[test]
+fn a_recovery_that_waits_can_be_repeated_as_its_hint_says() {
+    let (cluster, id) = backed_up();
+    cluster.kill_all();
+    let recover = format!(
+        "cluster recover --accept-data-loss --data-dir {}",
+        cluster.node(1).data_dir.display()
+    );
+    let flag = format!("--supersede {id}");
+    for (flag, expected) in [("", flag.as_str()), (&flag, READY)] {
+        cluster.succeeds(&format!("{recover} {flag}"));
+        cluster.node(1).start();
+        reports(&cluster, 1, expected);
+        cluster.kill(1);
+    }
 }

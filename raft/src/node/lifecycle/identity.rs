@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use evermind_lock::command::NodeId;
 use evermind_lock::level::LEVEL_MAX;
-use evermind_lock::lineage::Lineage;
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::NodeName;
+use evermind_lock::table::Frozen;
 use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
 use evermind_storage::entry::LogIdRecord;
 
@@ -49,16 +49,16 @@ impl SeedClient {
         Self(endpoint)
     }
 
-    /// Checks that a new cluster with this `lineage` may start beside `seeds`.
+    /// Checks that a new cluster from `table` may start beside `seeds` and the old members.
     ///
     /// # Errors
     /// If a seed has a leader, or may belong to a cluster that the operator has not named.
     pub async fn check_succession(
         &self,
         seeds: &[String],
-        lineage: &Lineage,
+        table: &Frozen,
     ) -> Result<(), SuccessionError> {
-        succession::check(&self.0, seeds, lineage).await
+        succession::check(&self.0, seeds, &table.peer_addresses(), table.lineage()).await
     }
 
     /// Returns the name and the cluster of each node that responds.

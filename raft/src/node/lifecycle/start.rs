@@ -194,10 +194,7 @@ fn isolate_drill(table: &StateMachineHandle, config: &mut NodeConfig) -> bool {
 
 /// Returns `true` if the node was restored and has not served yet. `last` is its last log entry.
 fn is_restored(table: &StateMachineHandle, last: Option<LogIdRecord>) -> bool {
-    // The first leader records its own data directory at once.
-    let is_unused = |table: &LockTable| {
-        !table.lineage().is_empty() && table.members().all(|member| member.disk.is_none())
-    };
+    let is_unused = |table: &LockTable| !table.lineage().is_empty() && table.is_unused();
     table.read(is_unused) && table.progress().last_applied.map(Into::into) == last
 }
 

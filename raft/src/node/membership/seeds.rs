@@ -66,8 +66,12 @@ pub(crate) fn describe_to_old(state: &NodeState, own: &LocalMember, from: &Conta
 }
 
 pub(crate) fn succession_of(state: &NodeState) -> Succession {
+    // A restored node that still waits for its first start must not stop the cluster that it waits for.
+    let lineage = state
+        .table
+        .read(|table| (!table.is_unused()).then(|| table.lineage().clone()));
     Succession {
-        lineage: state.table.read(|table| table.lineage().clone()),
+        lineage: lineage.unwrap_or_default(),
         has_leader: state.leader() != LeaderHint::None,
     }
 }
@@ -105,7 +109,8 @@ impl Seeds {
         if self.configured.is_empty() {
             return Ok(());
         }
-        let lineage = succession_of(&self.state).lineage;
+        let lineage = self.state.table.read(|table| table.lineage().clone());
+        let old_members = self.pending_addresses();
         loop {
             if let Err(reason) = self.survey(true).await {
                 tracing::error!("{reason}");
@@ -117,8 +122,13 @@ impl Seeds {
             if !is_restored {
                 return Ok(());
             }
-            let Err(error) =
-                succession::check(self.peers.endpoint(), &self.configured, &lineage).await
+            let Err(error) = succession::check(
+                self.peers.endpoint(),
+                &self.configured,
+                &old_members,
+                &lineage,
+            )
+            .await
             else {
                 return Ok(());
             };
@@ -128,6 +138,25 @@ impl Seeds {
             ));
             sleep(2 * PAUSE_MIN).await;
         }
+    }
+
+    /// Returns the pending names with this node's peer port. After a restore they are the old members.
+    fn pending_addresses(&self) -> Vec<String> {
+        let own = &self.peers.endpoint().identity.info.peer;
+        let port = own.rsplit(':').next().unwrap_or_default();
+        let address = |host: &str| {
+            if host.contains(':') {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
+            }
+        };
+        self.state.table.read(|table| {
+            table
+                .pending_names()
+                .map(|(name, _)| address(name.as_str()))
+                .collect()
+        })
     }
 
     /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.

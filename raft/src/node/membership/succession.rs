@@ -4,6 +4,7 @@
 //! a new cluster starts only if every seed is empty, or the operator has named the old cluster.
 
 use evermind_lock::lineage::{Lineage, short_id};
+use futures_util::future::join;
 
 use crate::peer::{PeerEndpoint, survey_all};
 
@@ -11,7 +12,7 @@ use crate::peer::{PeerEndpoint, survey_all};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SuccessionError {
     /// Another cluster is serving.
-    #[error("the seed {seed} belongs to the cluster {cluster:08x}, which has a leader")]
+    #[error("{seed} belongs to the cluster {cluster:08x}, which has a leader")]
     HasLeader {
         /// The seed's peer address.
         seed: String,
@@ -19,7 +20,7 @@ pub enum SuccessionError {
         cluster: u32,
     },
     /// Another cluster has no leader now, but may elect one.
-    #[error("the seed {seed} has the data of the cluster {cluster:08x}")]
+    #[error("{seed} has the data of the cluster {cluster:08x}")]
     HasData {
         /// The seed's peer address.
         seed: String,
@@ -46,20 +47,30 @@ impl SuccessionError {
                  itself. To replace the whole cluster, stop its nodes first. To rehearse, use `evermind restore --drill`".to_owned(),
             Self::HasData { cluster, .. } | Self::Silent { cluster: Some(cluster), .. } => format!(
                 "start every other seed with an empty data directory; or, if the old cluster is stopped for good, \
-                 repeat the restore, recovery or bootstrap with --supersede {cluster:08x}"
+                 repeat the restore, recovery or bootstrap with --supersede {cluster:08x}. Keep the ids that you gave \
+                 before, and add every cluster that has replaced this one since, separated by commas"
             ),
             Self::Silent { cluster: None, .. } => "start every seed, or remove the machines that are gone from `seeds`".to_owned(),
         }
     }
 }
 
-/// Asks `seeds` whether a new cluster with this `lineage` may start.
+/// Asks `seeds` whether a new cluster with this `lineage` may start. `members` are further
+/// addresses of the old cluster. They may be gone or reused, so only the reply of an ancestor counts.
 pub(crate) async fn check(
     endpoint: &PeerEndpoint,
     seeds: &[String],
+    members: &[String],
     lineage: &Lineage,
 ) -> Result<(), SuccessionError> {
-    let (mut replies, silent) = survey_all(endpoint, seeds).await;
+    let ((mut replies, silent), (members, _)) =
+        join(survey_all(endpoint, seeds), survey_all(endpoint, members)).await;
+    let is_ancestor = |cluster| lineage.ancestor(cluster).is_some();
+    replies.extend(
+        members
+            .into_iter()
+            .filter(|reply| reply.survey.cluster.is_some_and(is_ancestor)),
+    );
     replies.retain(|reply| reply.survey.cluster != endpoint.identity.cluster);
     replies.sort_by_key(|reply| !reply.succession.has_leader);
     for reply in replies {

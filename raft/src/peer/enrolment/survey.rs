@@ -27,7 +27,7 @@ pub(crate) struct Surveyed {
     pub(crate) target: String,
     pub(crate) contact: Contact,
     pub(crate) survey: Survey,
-    /// Empty for a release before cluster version 3.
+    /// A release before cluster version 3 reports none, and is assumed to have a leader.
     pub(crate) succession: Succession,
 }
 
@@ -96,7 +96,10 @@ async fn survey_one(
     let ended = timeout(limit, handshake).await;
     let (mut reader, mut writer, contact) =
         ended.map_err(|_| ConnectionError::TooSlow(limit))??;
-    let mut succession = Succession::default();
+    let mut succession = Succession {
+        has_leader: true,
+        ..Succession::default()
+    };
     let survey = if contact.info.level < LEVEL_2 {
         // Release 0.1.0 would log the request as a protocol violation.
         Survey {

@@ -85,8 +85,8 @@ impl Restore {
         }))
     }
 
-    pub(super) fn lineage(&self) -> &Lineage {
-        self.old.table.lineage()
+    pub(super) fn table(&self) -> &Frozen {
+        &self.old.table
     }
 
     /// Makes `dir` the directory of the restored cluster's only member. Blocks.
