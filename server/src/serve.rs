@@ -214,7 +214,10 @@ async fn serve(
         config.data_dir.clone(),
         Arc::clone(&gauges),
     ));
-    if let Some(schedule) = config.backups {
+    // A drill has the settings of production, and must not add to its backups or its audit log.
+    let is_drill = node.read_local(|table| table.lineage().is_drill);
+    let audit_file = audit_file.filter(|_| !is_drill);
+    if let Some(schedule) = config.backups.filter(|_| !is_drill) {
         tokio::spawn(schedule.run(node.clone(), Arc::clone(&gauges)));
     }
     let access = Access {
