@@ -105,6 +105,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     runtime.block_on(record.advance(recorded, identity, &cluster.ancestors))?;
     runtime.block_on(first_key.add(&client, args.from.is_some()))?;
     args.warn(&cluster, origin);
+    if recorded.is_none() && args.from.is_none() && !args.supersede.is_empty() {
+        say!(
+            "warning: no record confirms the id in --supersede; if it is wrong, restart all clients"
+        );
+    }
     if args.is_successor() && origin != Origin::Existing {
         let names = select::names(&cluster).into_iter().map(str::to_owned);
         let names: Vec<_> = names.collect();
