@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use evermind_process::exit::Failure;
-use evermind_storage::data_dir::{DataDir, DataDirError};
+use evermind_storage::data_dir::{DataDir, DataDirError, Mark};
 use evermind_storage::disk::RealDisk;
 use nix::unistd::{AccessFlags, access};
 
@@ -37,9 +37,14 @@ pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Fai
     writable("--data-dir", &config.data_dir, usize::MAX)?;
     if let Some(file) = &config.audit_log {
         writable("--audit-log", file, 1)?;
+        if file.is_dir() {
+            return Err(Failure::usage("--audit-log is a directory").hint("name a file in it"));
+        }
     }
     let stored = DataDir::name_of(&RealDisk, &config.data_dir);
+    let marker = Mark::Superseded.path_in(&config.data_dir);
     let error = match (stored, config.place.name) {
+        _ if marker.exists() => DataDirError::Superseded { marker },
         (Err(error), _) => error,
         (Ok(Some(found)), Some(wanted)) if found != wanted => DataDirError::OtherName {
             path: config.data_dir,
