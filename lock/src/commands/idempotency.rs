@@ -28,7 +28,7 @@ pub(super) fn authorize(
 
 /// Returns `true` if the caller's identity has all the deduplication records that its quotas allow.
 /// The limit is doubled for the extend of a holder or waiter, and tripled for its release, so that
-/// other requests cannot cost a client its lock.
+/// requests of clients that hold nothing cannot cost a client its lock.
 fn is_capped(
     state: &State,
     caller: &Caller,
