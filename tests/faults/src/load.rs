@@ -164,7 +164,7 @@ impl Load {
                 });
             }
             for driver in drivers {
-                scope.spawn(|| self.libraries.work(driver));
+                scope.spawn(move || libraries::work(&driver));
             }
             scope.spawn(|| self.table_views.poll(cluster, || self.is_over()));
             task()

@@ -116,7 +116,7 @@ fn inject(
             if row.setup.expect != Expect::Loss {
                 load.healthy
                     .observe_healed(load.timeline.at(healed), &load.timeline);
-                for failure in load.libraries.await_progress(healed) {
+                if let Some(failure) = load.libraries.await_progress(healed) {
                     context.require(false, || failure);
                 }
             }

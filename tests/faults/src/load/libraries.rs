@@ -1,21 +1,24 @@
-//! The client libraries of all languages increment one fenced counter under one lock.
+//! The client libraries of all languages compete for locks of every kind, and increment one fenced
+//! counter.
 //!
 //! Their requests are not recorded. They are judged by what they tell their callers.
 
+mod caller;
 mod driver;
 mod judge;
+mod kind;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use evermind_harness::until::until_or;
-use fastrand::Rng;
-use serde_json::{Value, json};
+use evermind_harness::until::{until, until_or};
 
+use self::caller::Caller;
 pub(crate) use self::driver::Driver;
-use self::judge::{Holding, Judge};
+use self::judge::Judge;
+use self::kind::{CALLERS, KEYS, Kind};
 use crate::cluster::Cluster;
 use crate::load::Load;
 use crate::load::kinds::Counts;
@@ -23,15 +26,9 @@ use crate::load::kinds::Counts;
 /// The command of each language's conformance driver.
 pub(crate) type Commands = BTreeMap<String, Vec<String>>;
 
-/// The counter's lock, and the second key of a multi-key request.
-const KEYS: [&str; 2] = ["library-counter", "library-other"];
-/// A lease, and the time to live of a session. No recorded session has this time to live, so the
-/// checker cannot mistake one for the other.
-const LEASE_MS: u64 = 2_000;
-const WAIT_MS: u64 = 10_000;
 /// The interval at which a holder asks its library for the remaining time.
 const POLL: Duration = Duration::from_millis(100);
-/// After the last fault, each library must increment the counter within this time.
+/// After the last fault, each caller must get a lock within this time.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
@@ -50,83 +47,25 @@ impl Libraries {
         load: &'a Load,
     ) -> Vec<Driver<'a>> {
         let keys = KEYS.map(str::to_owned);
-        (load.recorder).with(|history| history.unrecorded.extend(keys));
+        load.recorder
+            .with(|history| history.unrecorded.extend(keys));
         let start = |(language, words): (&String, &Vec<String>)| {
             self.judge().increments.insert(language.clone(), 0);
-            Driver::start(language, words, cluster, load)
+            let driver = Driver::start(language, words, cluster, load);
+            await_batch(&driver, cluster);
+            driver
         };
         commands.iter().map(start).collect()
     }
 
-    /// Increments the counter until the load ends: with a lease, with two keys, or in a session.
-    pub(crate) fn work(&self, mut driver: Driver<'_>) {
-        let mut rng = Rng::new();
-        while driver.is_running() {
-            let mut lock = json!({ "op": "lock", "wait": WAIT_MS });
-            match rng.u8(..3) {
-                0 => lock["keys"] = json!(KEYS),
-                _ => lock["key"] = json!(KEYS[0]),
-            }
-            // Some holders outlast their first lease, so the library must renew it.
-            let is_long = rng.u8(..10) == 0;
-            let holds = Duration::from_millis(if is_long { LEASE_MS + 500 } else { 100 });
-            if rng.u8(..3) > 0 {
-                lock["lease"] = json!(LEASE_MS);
-                self.increment(&mut driver, lock, holds);
-            } else if let Some(session) = driver.call(json!({ "op": "session", "ttl": LEASE_MS })) {
-                lock["session"] = session["id"].clone();
-                self.increment(&mut driver, lock, holds);
-                driver.call(json!({ "op": "end", "of": session["id"] }));
-            }
-            thread::sleep(POLL);
-        }
-    }
-
-    /// Reads the counter, holds the lock for some time, and writes even if the lock was lost.
-    fn increment(&self, driver: &mut Driver<'_>, lock: Value, holds: Duration) {
-        let asked = Instant::now();
-        let Some(granted) = driver.call(lock) else {
-            return;
-        };
-        let (from, id) = (Instant::now(), &granted["id"]);
-        let token = granted["fencingToken"].as_u64().unwrap_or_default();
-        let value = self.judge().read(token);
-        let mut deadline = from;
-        loop {
-            // The library reads its clock later than this, so its deadline is no earlier.
-            let now = Instant::now();
-            let answer = driver.call(json!({ "op": "remaining", "of": id }));
-            let left_ms = answer.and_then(|answer| answer["remaining"].as_f64());
-            let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0.0) else {
-                break;
-            };
-            deadline = deadline.max(now + Duration::from_secs_f64(left_ms / 1_000.0));
-            if from.elapsed() >= holds {
-                break;
-            }
-            thread::sleep(POLL);
-        }
-        let holding = Holding {
-            language: driver.language.clone(),
-            token,
-            asked,
-            from,
-            until: deadline.min(Instant::now()),
-        };
-        self.judge().write(holding, value + 1);
-        driver.call(json!({ "op": "end", "of": id }));
-    }
-
-    /// Waits until each library has incremented the counter under a lock that it requested after
-    /// `healed`. Returns a failure for each that has not.
-    pub(crate) fn await_progress(&self, healed: Instant) -> Vec<String> {
+    /// Waits until each caller has used a lock that it requested after `healed`, and each library
+    /// has used every kind of lock. Otherwise returns a failure that names the others.
+    pub(crate) fn await_progress(&self, healed: Instant) -> Option<String> {
         let within = PROGRESS_WITHIN.saturating_sub(healed.elapsed());
         let idle = || self.judge().idle_since(healed);
         until_or(within, || idle().is_empty().then_some(()));
-        let failure = |language| {
-            format!("{language} made no increment within {PROGRESS_WITHIN:?} of the last fault")
-        };
-        idle().into_iter().map(failure).collect()
+        let idle = idle().join("; ");
+        (!idle.is_empty()).then(|| format!("within {PROGRESS_WITHIN:?} of the last fault: {idle}"))
     }
 
     /// Judges the run. The libraries allow for clocks that are at most 1 % fast.
@@ -143,4 +82,40 @@ impl Libraries {
     pub(crate) fn errors(&self) -> Counts {
         self.judge().errors.clone()
     }
+}
+
+/// Runs the callers of a library until the load ends.
+pub(crate) fn work(driver: &Driver<'_>) {
+    thread::scope(|scope| {
+        for (number, kinds) in CALLERS.into_iter().enumerate() {
+            scope.spawn(move || Caller::new(driver, number).work(kinds));
+        }
+    });
+}
+
+/// Checks that the rounds of a caller make this library batch. The nodes do not count batches by
+/// client, so no other client may run yet.
+fn await_batch(driver: &Driver<'_>, cluster: &Cluster) {
+    let before = until("the nodes report metrics", PROGRESS_WITHIN, || {
+        batches(cluster)
+    });
+    let caller = Caller::new(driver, 0);
+    let what = format!("{} sends a batch", driver.language);
+    until(&what, PROGRESS_WITHIN, || {
+        caller.round(Kind::Exclusive, Duration::ZERO);
+        (batches(cluster)? > before).then_some(())
+    });
+}
+
+fn batches(cluster: &Cluster) -> Option<u64> {
+    let mut sum = 0;
+    for id in cluster.ids() {
+        let metrics = cluster.get(id, "/metrics")?.body;
+        for line in String::from_utf8_lossy(&metrics).lines() {
+            if line.starts_with(r#"evermind_http_requests_total{operation="batch""#) {
+                sum += line.rsplit(' ').next()?.parse::<u64>().ok()?;
+            }
+        }
+    }
+    Some(sum)
 }

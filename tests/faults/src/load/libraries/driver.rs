@@ -1,9 +1,12 @@
 //! The process of one client library. `tests/conformance/README.md` defines its protocol.
 
+use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::io::{BufRead, BufReader, Write as _};
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,15 +20,25 @@ use crate::load::Load;
 /// Longer than any call: a library retries for 30 s, and an acquire also waits.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(90);
 
-/// A running driver. Dropping it kills the process.
+/// The receivers of the outstanding results, by command id. `None` once the driver has exited.
+type Pending = Mutex<Option<HashMap<String, Sender<Value>>>>;
+
+/// A running driver, which threads can share. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Driver<'a> {
     pub(super) language: String,
-    load: &'a Load,
+    pub(super) load: &'a Load,
     child: Child,
-    lines: Receiver<String>,
-    calls: u64,
-    has_failed: bool,
+    stdin: Mutex<ChildStdin>,
+    pending: Arc<Pending>,
+    calls: AtomicU64,
+    has_failed: AtomicBool,
+}
+
+/// A command that was sent.
+pub(super) struct Call {
+    op: Value,
+    result: Receiver<Value>,
 }
 
 impl<'a> Driver<'a> {
@@ -49,18 +62,17 @@ impl<'a> Driver<'a> {
             .spawn()
             .unwrap_or_else(|error| panic!("cannot start {}: {error}", words[0]));
         let stdout = BufReader::new(child.stdout.take().expect("piped"));
-        let (sender, lines) = channel();
-        thread::spawn(move || {
-            let mut lines = stdout.lines().map_while(Result::ok);
-            lines.try_for_each(|line| sender.send(line))
-        });
-        let mut driver = Self {
+        let pending = Arc::new(Mutex::new(Some(HashMap::new())));
+        let shared = Arc::clone(&pending);
+        thread::spawn(move || deliver(stdout, &shared));
+        let driver = Self {
             language: language.to_owned(),
             load,
+            stdin: Mutex::new(child.stdin.take().expect("piped")),
             child,
-            lines,
-            calls: 0,
-            has_failed: false,
+            pending,
+            calls: AtomicU64::new(0),
+            has_failed: AtomicBool::new(false),
         };
         let endpoints = cluster.deployment.urls();
         let connect = json!({ "op": "connect", "endpoints": endpoints, "apiKey": cluster.api_key });
@@ -70,45 +82,86 @@ impl<'a> Driver<'a> {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        !self.has_failed && !self.load.is_over()
+        !self.has_failed.load(Ordering::Relaxed) && !self.load.is_over()
     }
 
-    /// Sends a command, and returns its result. Returns `None` after an error or the load's end.
-    pub(super) fn call(&mut self, mut command: Value) -> Option<Value> {
-        self.calls += 1;
-        command["id"] = json!(self.calls.to_string());
-        let stdin = self.child.stdin.as_mut().expect("piped");
+    /// Sends a command, and waits for its [result](Self::result).
+    pub(super) fn call(&self, command: Value) -> Option<Value> {
+        self.result(&self.send([command])[0])
+    }
+
+    /// Makes the driver start all these commands at once.
+    pub(super) fn send(&self, commands: impl IntoIterator<Item = Value>) -> Vec<Call> {
+        let mut commands: Vec<Value> = commands.into_iter().collect();
+        let mut calls = Vec::new();
+        for command in &mut commands {
+            let id = self.calls.fetch_add(1, Ordering::Relaxed).to_string();
+            command["id"] = json!(id);
+            let (sender, result) = channel();
+            if let Some(pending) = guard(&self.pending).as_mut() {
+                pending.insert(id, sender);
+            }
+            let op = command["op"].clone();
+            calls.push(Call { op, result });
+        }
+        let line = match &commands[..] {
+            [] => return calls,
+            [only] => format!("{only}\n"),
+            all => format!("{}\n", json!(all)),
+        };
         // A driver that has exited has also closed its output.
-        let _ = stdin.write_all(format!("{command}\n").as_bytes());
-        let sent = Instant::now();
+        let _ = guard(&self.stdin).write_all(line.as_bytes());
+        calls
+    }
+
+    /// Waits for the result of a call. Returns `None` after an error or the load's end.
+    pub(super) fn result(&self, call: &Call) -> Option<Value> {
+        let start = Instant::now();
         while self.is_running() {
-            let line = match self.lines.recv_timeout(POLL) {
-                Ok(line) => serde_json::from_str::<Value>(&line).unwrap_or_default(),
-                Err(RecvTimeoutError::Timeout) if sent.elapsed() < ANSWERS_WITHIN => continue,
-                Err(error) => {
-                    self.has_failed = true;
-                    let (language, op) = (&self.language, &command["op"]);
-                    let failure = format!("{language} did not answer {op}: {error}");
-                    self.load.libraries.judge().failures.push(failure);
+            match call.result.recv_timeout(POLL) {
+                Ok(line) if line["type"] == "ok" => return Some(line),
+                Ok(line) => {
+                    self.count_error(&line);
                     break;
                 }
-            };
-            if line["id"] == command["id"] && line["type"] == "ok" {
-                return Some(line);
-            }
-            if line["id"] == command["id"] && line["type"] == "error" {
-                let class = line["class"].as_str().unwrap_or_default();
-                let mut name = format!("{} {class}", self.language);
-                // Otherwise the report would not tell which error the library did not classify.
-                if class == "other" {
-                    name = format!("{name} ({})", line["code"].as_str().unwrap_or("no code"));
+                Err(RecvTimeoutError::Timeout) if start.elapsed() < ANSWERS_WITHIN => {}
+                Err(error) => {
+                    self.has_failed.store(true, Ordering::Relaxed);
+                    let failure = format!("{} did not answer {}: {error}", self.language, call.op);
+                    self.load.libraries.judge().failures.push(failure);
                 }
-                *self.load.libraries.judge().errors.entry(name).or_default() += 1;
-                break;
             }
         }
         None
     }
+
+    fn count_error(&self, line: &Value) {
+        let class = line["class"].as_str().unwrap_or_default();
+        let mut name = format!("{} {class}", self.language);
+        // Otherwise the report would not tell which error the library did not classify.
+        if class == "other" {
+            name = format!("{name} ({})", line["code"].as_str().unwrap_or("no code"));
+        }
+        *self.load.libraries.judge().errors.entry(name).or_default() += 1;
+    }
+}
+
+/// Passes each result to its caller, until the driver exits.
+fn deliver(stdout: impl BufRead, pending: &Pending) {
+    for line in stdout.lines().map_while(Result::ok) {
+        let line: Value = serde_json::from_str(&line).unwrap_or_default();
+        if matches!(line["type"].as_str(), Some("ok" | "error"))
+            && let Some(pending) = guard(pending).as_mut()
+            && let Some(caller) = line["id"].as_str().and_then(|id| pending.remove(id))
+        {
+            let _ = caller.send(line);
+        }
+    }
+    *guard(pending) = None;
+}
+
+fn guard<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for Driver<'_> {
