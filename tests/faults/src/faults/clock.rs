@@ -164,6 +164,8 @@ fn lease_by_true_time(context: &Context<'_>) -> (u64, Duration) {
     let key = format!("rate-{}", context.load.timeline.now().0);
     let (first, second) = (format!("first-{key}"), format!("second-{key}"));
     let mut caller = context.caller(PROBE, context.random_node());
+    // Opens the connection, so that the TLS handshake is not measured.
+    caller.call_once(&Operation::of(&key, &first, Op::Read));
     let start = Instant::now();
     let first_told = caller.call_once(&Operation::acquire(&key, &first, lease_ms, 0));
     let next = caller.call_once(&Operation::acquire(&key, &second, 1_000, 10_000));
