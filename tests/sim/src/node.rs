@@ -162,7 +162,7 @@ impl Connect for Dialer {
 impl Machine {
     /// Runs the equivalent of `evermind serve` on this machine until it exits.
     pub async fn run(self, process: Process) {
-        let ended = self.serve(&process).await;
+        let ended = Box::pin(self.serve(&process)).await;
         process.seen().ended = Some(ended);
     }
 
