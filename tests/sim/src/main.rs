@@ -45,6 +45,9 @@ struct Args {
     /// Write the trace of a single seed to this file.
     #[arg(long)]
     trace: Option<String>,
+    /// Write the history of a single seed to this file, as JSON. It is empty for a restore.
+    #[arg(long)]
+    history: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -113,7 +116,13 @@ fn here(args: &Args) -> Result<()> {
         None => None,
     };
     let line = match one(args, Trace::new(out)) {
-        Ok(report) => result(&report),
+        Ok(report) => {
+            if let Some(path) = &args.history {
+                let json = serde_json::to_vec(&report.outcome.history)?;
+                std::fs::write(path, json).with_context(|| format!("cannot write {path}"))?;
+            }
+            result(&report)
+        }
         Err(panic) => finding(args.seed, "panic", &panic),
     };
     println!("{line}");

@@ -37,6 +37,9 @@ pub struct Outcome {
     pub grants: u64,
     /// Entries of the committed log.
     pub entries: u64,
+    /// The requests and responses of the clients, for `--history`.
+    #[serde(skip)]
+    pub history: History,
 }
 
 impl Outcome {
@@ -91,6 +94,7 @@ pub fn check(
     let mut outcome = Outcome {
         broken,
         grants,
+        history: history.clone(),
         ..Outcome::default()
     };
     outcome.verdict = check_linearizability(&history, clocks, WindowOptions::default());
