@@ -105,7 +105,9 @@ impl System for Evermind {
         // The requests of `evermind cluster bootstrap`. Both can be repeated.
         until("the bootstrap", &mut servers, async || {
             let coordinator = &admin.endpoints()[0];
-            admin.bootstrap(coordinator, &members, None, None).await?;
+            admin
+                .bootstrap(coordinator, &members, None, None, &[], &[])
+                .await?;
             Ok(admin.add_first_key(API_KEY).await?)
         })
         .await?;
