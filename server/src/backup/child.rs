@@ -17,6 +17,9 @@ use super::new_file::incomplete;
 use super::retention::Retention;
 use super::store::Store;
 
+/// The exit code of a child that has saved its backup, but could not delete an old one.
+pub(super) const NOT_PRUNED: u8 = 4;
+
 /// The result of a scan of the backup directory.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Scan {
@@ -78,6 +81,9 @@ fn run(
     let exited = || format!("the backup process failed: {}", ended.status);
     let mut failure = Failure::new(line("error: ").unwrap_or_else(exited));
     failure.hint = line("hint: ");
+    if ended.status.code() == Some(NOT_PRUNED.into()) {
+        failure.code = NOT_PRUNED;
+    }
     Err(failure)
 }
 
@@ -105,7 +111,7 @@ pub fn store_from_stdin(path: &Path, keep: usize) -> Result<ExitCode, Failure> {
     retention
         .delete_old(&store, (path, bytes), keep)
         .map_err(|failure| {
-            Failure::new(format!("cannot delete old backups: {}", failure.message)).hint(
+            Failure::new(format!("cannot delete old backups: {}", failure.message)).code(NOT_PRUNED).hint(
                 "the new backup was written; check that the node may list, read and delete backups, or set --backup-keep 0",
             )
         })?;

@@ -106,7 +106,12 @@ impl Schedule {
                 self.scan(&node, &worker, &gauges).await
             };
             if is_due {
-                failures = if result.is_ok() { 0 } else { failures + 1 };
+                // Retries after a backup that was saved would push the older backups out.
+                let is_saved = result
+                    .as_ref()
+                    .err()
+                    .is_none_or(|failure| failure.code == child::NOT_PRUNED);
+                failures = if is_saved { 0 } else { failures + 1 };
                 due = Instant::now() + self.pause(failures);
             }
             report(result);
