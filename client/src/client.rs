@@ -391,7 +391,7 @@ impl Client {
         if is_creation && self.fails_fast {
             Box::pin(majority::until_ready(&self.nodes)).await?;
         }
-        if is_creation && self.endpoints().len() > 1 {
+        if (is_creation || !call.may_hedge) && self.endpoints().len() > 1 {
             // Creating a key or licence is never hedged, so first find a node that answers.
             HedgedCall::new(&self.nodes, Call::get("/livez"), None)
                 .reply()

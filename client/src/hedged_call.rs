@@ -247,7 +247,7 @@ impl<'a> HedgedCall<'a> {
                     relief
                 })
             }
-            _ if self.call.creates.is_some() => None,
+            _ if self.call.creates.is_some() || !self.call.may_hedge => None,
             _ => self.next_endpoint().map(|_| usual),
         }
     }

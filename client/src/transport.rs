@@ -58,6 +58,8 @@ pub(crate) struct Call {
     /// True if an earlier request of the call is unanswered. That may be a stalled batch, so a
     /// hedged request avoids batches.
     pub(crate) is_hedge: bool,
+    /// False if a second request must not be sent while the first is open.
+    pub(crate) may_hedge: bool,
     /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
@@ -77,6 +79,7 @@ impl Call {
             operation: None,
             batch_op: None,
             is_hedge: false,
+            may_hedge: true,
             creates: None,
             authorization: None,
             closes: false,

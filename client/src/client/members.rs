@@ -134,7 +134,11 @@ impl Client {
             node,
             soft_fail: false,
         };
-        let call = Call::new(Method::POST, "/admin/cluster/leader").json(&request);
+        // A late copy would depose the next leader.
+        let call = Call {
+            may_hedge: false,
+            ..Call::new(Method::POST, "/admin/cluster/leader").json(&request)
+        };
         self.execute(call).await
     }
 
