@@ -90,7 +90,7 @@ impl Credentials {
         });
     }
 
-    /// Reloads the files, or renews a self-issued certificate that is due, every minute and on
+    /// Reloads the files, or renews a self-issued certificate that is due, periodically and on
     /// SIGHUP. Never returns.
     pub(crate) async fn watch(self: Arc<Self>, gauges: Arc<Gauges>) {
         let mut hangup = signal(SignalKind::hangup()).ok();

@@ -40,7 +40,8 @@ impl Source {
     pub(super) fn check_interval(&self) -> Duration {
         match self {
             Self::Files(_) => CHECK_EVERY,
-            Self::SelfIssued(own) => CHECK_EVERY.min(own.lifetime / 10),
+            // Often, because the certificate is not valid yet after a clock was set back.
+            Self::SelfIssued(own) => Duration::from_secs(5).min(own.lifetime / 10),
         }
     }
 }
