@@ -32,7 +32,10 @@ impl LogLevel {
 /// Parses the value of `--log-level`.
 pub(crate) fn filter(level: &str) -> Result<EnvFilter, Failure> {
     // `EnvFilter` would take a mistyped level for a module name and silence everything else.
-    if !level.contains(['=', ',']) && level.parse::<LevelFilter>().is_err() {
+    let is_valid = |part: &str| {
+        part.contains('=') || (!part.is_empty() && part.parse::<LevelFilter>().is_ok())
+    };
+    if !level.split(',').all(is_valid) {
         return Err(Failure::usage(format!("invalid --log-level {level:?}"))
             .hint("use off, error, warn, info, debug or trace; or, for example, info,evermind_raft=debug"));
     }
@@ -100,5 +103,16 @@ fn quiet_openraft(level: &str) -> String {
             format!("{level},openraft=error,openraft::raft=off")
         }
         level => level.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_mistyped_level_is_refused_in_any_position() {
+        for level in ["", "inf", "inf,", "inf,evermind_raft=debug"] {
+            assert!(super::filter(level).is_err(), "{level}");
+        }
+        assert!(super::filter("info,evermind_raft=debug").is_ok());
     }
 }
