@@ -85,6 +85,7 @@ pub struct Environment {
 /// Runs a node until SIGTERM or SIGINT. `args` must be parsed from `flags`. Fails if the settings
 /// are invalid, the node cannot start, or a fatal error stops it.
 pub fn run(args: &Args, flags: &ArgMatches, environment: Environment) -> Result<ExitCode, Failure> {
+    shutdown::ignore_signals()?;
     let read = {
         let flags = flags.clone();
         let file = args.config.clone();

@@ -4,6 +4,7 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -18,6 +19,19 @@ const IGNORED: [fn() -> SignalKind; 4] = [
     SignalKind::alarm,
 ];
 
+fn listen(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::caused_by("cannot listen for signals", &error))
+}
+
+/// Keeps the [`IGNORED`] signals from terminating the process. The handlers outlive their runtime.
+pub(crate) fn ignore_signals() -> Result<(), Failure> {
+    let runtime = single_threaded()?;
+    let _entered = runtime.enter();
+    IGNORED
+        .into_iter()
+        .try_for_each(|kind| listen(kind()).map(drop))
+}
+
 /// The signals that stop a node: SIGTERM and SIGINT.
 pub(crate) struct StopSignals {
     term: Signal,
@@ -26,13 +40,6 @@ pub(crate) struct StopSignals {
 
 impl StopSignals {
     pub(crate) fn new() -> Result<Self, Failure> {
-        let listen = |kind| {
-            signal(kind).map_err(|e| Failure::new(format!("cannot listen for signals: {e}")))
-        };
-        // By default these would terminate the process. SIGHUP reloads settings and certificates.
-        for kind in IGNORED {
-            let _ = listen(kind())?;
-        }
         Ok(Self {
             term: listen(SignalKind::terminate())?,
             int: listen(SignalKind::interrupt())?,
