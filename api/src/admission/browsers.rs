@@ -114,9 +114,12 @@ impl Browsers {
         Ok(self.set_cookie(&value, Duration::from_millis(LOGIN_LIFETIME_MS), is_secure))
     }
 
-    /// Returns the valid login in the request's cookie, if there is one.
+    /// Returns the login in the request's cookie, if other nodes still accept it.
     pub(crate) fn login_of(&self, headers: &HeaderMap) -> Option<Browser> {
-        self.find(headers).ok().map(|(browser, _)| browser)
+        let (browser, _) = self.open(self.value(headers)?.0)?;
+        let has_ended = matches!(self.check(browser), Err(NotLoggedIn::Expired))
+            || (self.is_logged_out)(browser);
+        (!has_ended).then_some(browser)
     }
 
     /// Ends a login at this node only, until it restarts.

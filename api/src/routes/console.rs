@@ -152,7 +152,12 @@ async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> Resu
     let action = Action::LogOut(browser.group, browser.login);
     match state.backend.decide_for(&lane, action).await {
         Err(NodeError::NotUpgraded) => state.browsers.log_out_locally(browser),
-        decided => drop(respond::write(state, ready(decided), respond::done).await?),
+        decided => {
+            if decided.is_err() {
+                state.browsers.log_out_locally(browser);
+            }
+            respond::write(state, ready(decided), respond::done).await?;
+        }
     }
     Ok(())
 }
