@@ -226,8 +226,7 @@ impl LeaderWatch {
                 tracing::warn!(
                     leader,
                     "the leader cannot reach this node, so this node rejects requests; hint: check that the \
-                     leader's --initial-cluster lists the address on which node {} listens (--peer-listen), and that the leader \
-                     can connect to it",
+                     leader can connect to the address that node {} advertises (--advertise-peer, --peer-listen)",
                     self.state.id
                 );
             }
