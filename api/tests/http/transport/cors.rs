@@ -99,7 +99,7 @@ async fn an_allowed_origin_can_read_the_response() {
     let shown = [
         (
             "access-control-expose-headers",
-            "evermind-advice, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
+            "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
         ),
         ("access-control-allow-origin", APP),
         ("vary", "origin"),
