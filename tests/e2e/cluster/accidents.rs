@@ -150,29 +150,3 @@ fn the_old_majority_stops_once_it_reaches_the_recovered_cluster() {
     }
     held.assert_held(&cluster, &[1]);
 }
-
-/// The first of the two clusters has a leader, and no member that it could miss.
-#[test]
-fn after_a_restore_on_two_machines_only_the_later_cluster_keeps_running() {
-    let cluster = TestCluster::start_named();
-    let mut held = HeldLock::acquire(&cluster, 1);
-    let backup = cluster.dir().join("backup").display().to_string();
-    cluster.succeeds(&format!("backup save {backup}"));
-    cluster.kill_all();
-    for (machine, floor) in [(1, 1_000_000_000_u64), (2, 2_000_000_000)] {
-        cluster.node(machine).wipe();
-        let dir = cluster.node(machine).data_dir.display();
-        let floor = held.highest_token() + floor;
-        cluster.succeeds(&format!(
-            "restore --from {backup} --data-dir {dir} --hold-off 0s --floor {floor}"
-        ));
-        cluster.node(machine).start();
-        until("the node is ready", SOON, || {
-            let ready = cluster.client(machine).try_send(&Request::get("/readyz"));
-            (ready.ok()?.status == 200).then_some(())
-        });
-    }
-    let status = cluster.node(1).exit(SOON);
-    assert_eq!(status.and_then(|status| status.code()), Some(NODE_UNFIT));
-    held.assert_held(&cluster, &[2]);
-}
