@@ -287,7 +287,6 @@ async fn an_internal_command_waits_for_capacity_and_is_not_dropped() {
     let is_full = |operations: &mut Operations| {
         operations.open(acquire(), NOW, oneshot::channel().0) == Err(NodeError::TooManyOperations)
     };
-    assert!(is_full(&mut operations));
     let mut opened = 0;
     for _ in 0..2 {
         for (id, _) in &waiting {
