@@ -326,9 +326,7 @@ mod tests {
         usage.charge(6 * DAY_MS, 3);
         usage.charge(40 * DAY_MS, 2);
         assert_eq!((usage.used, usage.start_ms), (2, 31 * DAY_MS));
-        // A clock that went back changes nothing.
-        usage.charge(6 * DAY_MS, 1);
-        assert_eq!(usage.used, 3);
+
         assert_eq!(
             usage.past,
             [PastPeriod {
@@ -336,6 +334,10 @@ mod tests {
                 used: 3
             }]
         );
+        // A date that is set back forgives no attempt.
+        usage.charge(6 * DAY_MS, 1);
+        assert_eq!((usage.used, usage.start_ms), (6, 0));
+        assert!(usage.past.is_empty());
     }
 
     #[test]
