@@ -153,7 +153,7 @@ async fn the_cluster() {
                 "region": "eu", "version": "0.1.0", "level": 1, "lag": null, "silenceMs": null,
             }],
             "pendingNames": [], "voterSets": [[1]],
-            "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
+            "ancestors": ["000000ab"], "appliedIndex": 9, "globalPrefix": "Evermind", "level": 1, "joint": false,
             "timing": "lan", "holdOffMs": 0, "dateMs": 0, "diskStalled": false, "healthy": true, "failureTolerance": 0,
             "backups": {"intervalMs": 0, "ageMs": null, "failing": false},
         })

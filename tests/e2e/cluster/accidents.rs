@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::harness::cluster::NODES;
 use crate::harness::cluster::held_lock::HeldLock;
-use crate::harness::http::Request;
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 

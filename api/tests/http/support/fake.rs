@@ -308,7 +308,7 @@ impl Backend for Fake {
             timing: "lan",
             hold_off: Duration::ZERO,
             date_ms: 0,
-            ancestors: Vec::new(),
+            ancestors: vec![0xab],
             disk_stalled: false,
         };
         NodeStatus {
