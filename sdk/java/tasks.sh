@@ -38,7 +38,6 @@ driver() {
   if [[ ! -f $jar.jsa ]]; then
     {
       echo '{"id":"c","op":"connect","endpoints":["http://127.0.0.1:1"],"apiKey":"k"}'
-      sleep 1
       echo '[{"id":"a","op":"lock","key":"a"},{"id":"b","op":"lock","key":"b"}]'
       sleep 1
       echo '{"id":"e","op":"close"}'

@@ -49,7 +49,12 @@ public final class Driver {
       if (parsed instanceof JsonArray commands) {
         driver.startTogether(commands);
       } else {
-        driver.start(new Command((JsonObject) parsed));
+        JsonObject command = (JsonObject) parsed;
+        Thread thread = driver.start(new Command(command));
+        if ("connect".equals(command.getString("op"))) {
+          // Later commands need the client.
+          thread.join();
+        }
       }
     }
   }
