@@ -117,7 +117,7 @@ pub(super) const ROWS: &[Row] = &[
         fault: "one-way partition: leader sends nothing",
         setup: Setup {
             network: true,
-            ..PLAIN
+            ..DEFAULT
         },
         inject: network::one_way_out,
     },
