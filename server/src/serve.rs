@@ -1,5 +1,6 @@
 //! `evermind serve`: one node of a cluster.
 
+mod interfaces;
 mod own_address;
 mod reload;
 mod start;

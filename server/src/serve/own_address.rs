@@ -7,8 +7,8 @@ use evermind_lock::names::NodeName;
 use evermind_process::exit::Failure;
 use evermind_raft::peer::Connect;
 use futures_util::future::join_all;
-use nix::ifaddrs::getifaddrs;
 
+use super::interfaces;
 use crate::config::ServeConfig;
 use crate::settings::peer_address::PeerAddress;
 
@@ -23,6 +23,8 @@ pub(super) struct Search<'a> {
     pub(super) name: Option<&'a NodeName>,
     /// True if the name comes from the data directory, and not from the operator.
     pub(super) is_name_stored: bool,
+    /// True if this machine has the addresses with which the node last started.
+    pub(super) is_same_machine: bool,
     /// The peer port, if this node is not a seed.
     pub(super) port: u16,
     /// The addresses of `--peer-listen`; empty if it is not set.
@@ -37,6 +39,7 @@ impl<'a> Search<'a> {
             seeds: &config.place.seeds,
             name: config.place.name.as_ref(),
             is_name_stored: config.place.is_name_stored,
+            is_same_machine: interfaces::are_recorded(&config.data_dir),
             port: config.place.peer_port,
             listen: if listen.is_default {
                 &[]
@@ -92,6 +95,9 @@ impl<'a> Search<'a> {
                     here.is_empty() && unknown.is_empty()
                 }
             };
+            if is_elsewhere && self.is_same_machine {
+                return Ok(Ok(seed.cloned().unwrap_or_else(|| at(name.clone()))));
+            }
             if is_elsewhere {
                 return Ok(Err(elsewhere(name)));
             }
@@ -168,16 +174,8 @@ impl<'a> Search<'a> {
 /// Returns `true` if an interface has `ip`, or if a sandbox hides the interfaces. A successful
 /// `bind` is no proof: with `net.ipv4.ip_nonlocal_bind`, it succeeds for every address.
 fn is_assigned(ip: IpAddr) -> bool {
-    let Ok(interfaces) = getifaddrs() else {
-        return true;
-    };
-    let mut assigned = interfaces.filter_map(|interface| interface.address);
     // The loopback interface lists one address, and answers for all of 127.0.0.0/8.
-    ip.is_loopback()
-        || assigned.any(|own| {
-            own.as_sockaddr_in().is_some_and(|own| own.ip() == ip)
-                || own.as_sockaddr_in6().is_some_and(|own| own.ip() == ip)
-        })
+    ip.is_loopback() || interfaces::addresses().is_none_or(|assigned| assigned.contains(&ip))
 }
 
 fn elsewhere(name: &NodeName) -> String {

@@ -13,6 +13,7 @@ use evermind_raft::node::{LogKept, Node, NodeConfig, SeedClient, StartError, Wai
 use evermind_raft::peer::{Connect, Plain, Wrap};
 use evermind_storage::data_dir::DataDirError;
 
+use super::interfaces;
 use super::own_address::Search;
 use crate::config::ServeConfig;
 use crate::listener;
@@ -101,7 +102,10 @@ impl Start<'_> {
             log_kept: self.log_kept,
         };
         let started = Node::start(node_config, self.connector, config.timing).await;
-        started.map_err(|error| not_started(&error, &config.data_dir))
+        let node = started.map_err(|error| not_started(&error, &config.data_dir))?;
+        let data_dir = config.data_dir.clone();
+        tokio::task::spawn_blocking(move || interfaces::record(&data_dir));
+        Ok(node)
     }
 
     async fn search(

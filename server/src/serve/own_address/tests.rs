@@ -56,6 +56,7 @@ async fn the_address_is_a_seed_or_the_name_or_an_admitted_name() {
         let is_up = AtomicBool::new(true);
         let names = list(name);
         let search = Search {
+            is_same_machine: false,
             seeds: &list(seeds),
             name: names.first(),
             is_name_stored: false,
@@ -77,6 +78,7 @@ async fn a_node_waits_for_dns() {
     let is_up = AtomicBool::new(false);
     let dns = Dns { is_up };
     let search = Search {
+        is_same_machine: false,
         seeds: &list("here there"),
         name: None,
         is_name_stored: false,
@@ -107,6 +109,7 @@ async fn a_stored_name_of_another_machine_is_never_advertised() {
         let is_up = AtomicBool::new(true);
         let names = list(name);
         let search = Search {
+            is_same_machine: false,
             seeds: &list(seeds),
             name: names.first(),
             is_name_stored: true,
