@@ -43,7 +43,7 @@ pub(super) struct Reloader {
 }
 
 impl Reloader {
-    /// Starts to handle SIGHUP. Returns the settings, which are first those of `config`.
+    /// Starts to handle SIGHUP. Returns the settings, which at first come from `config`.
     pub(super) fn spawn(self, config: &ServeConfig) -> Result<watch::Receiver<Reloaded>, Failure> {
         let mut hangups = signal(SignalKind::hangup())
             .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
@@ -84,7 +84,7 @@ impl Reloader {
     }
 }
 
-/// Applies the current settings to `app`, and then those of each reload.
+/// Applies the current settings to `app`, and again after each reload.
 pub(super) fn apply(mut reloads: watch::Receiver<Reloaded>, app: App) {
     let set = move |new: Reloaded| app.reload(new.admin, new.metrics, new.rate_limit);
     set(reloads.borrow_and_update().clone());
