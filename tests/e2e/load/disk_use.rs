@@ -67,6 +67,7 @@ fn the_largest_records_do_not_fill_the_disk() {
     let began = Instant::now();
     let mut peak = 0;
     let mut table_peak = 0;
+    let mut blobs_peak = 0;
     for round in (0..1_000_000).take_while(|_| began.elapsed().as_secs() < sized(10, 600)) {
         // Every lock changes at scattered places, and has a queue of writers.
         let scattered = (0..8 * locks).map(|n| json!({"key": key(n % locks), "uuid": uuid((round + 131 * n) % readers), "extendBy": 1}));
@@ -82,6 +83,7 @@ fn the_largest_records_do_not_fill_the_disk() {
         );
         peak = peak.max(bytes_in(dir));
         table_peak = table_peak.max(bytes_in(&dir.join("table")));
+        blobs_peak = blobs_peak.max(bytes_in(&dir.join("table/blobs")));
         // Paces the load: checkpoints are written by the second.
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -94,6 +96,8 @@ fn the_largest_records_do_not_fill_the_disk() {
     assert!(saved.status.success(), "{saved:?}");
     let state = bytes_in(&backup);
     println!("bytes: state {state}, checkpoint {table_peak}, data directory {peak}");
-    assert!(table_peak <= (8 << 20) + 7 * state);
+    // In a short run, only the files of large pages show a checkpoint that grows without bound.
+    assert!(blobs_peak <= 2 * state, "{blobs_peak} bytes of blobs");
+    assert!(table_peak <= (64 << 20) + 7 * state);
     assert!(peak <= (256 << 20) + 10 * state);
 }
