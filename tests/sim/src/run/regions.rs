@@ -78,13 +78,13 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     }
     // An election takes longer than in one region.
     world.bootstrapped_us = 10 * SECOND_US;
-    world.form_cluster(HOME);
     let is_long = seed.is_multiple_of(LONG_EVERY);
     if is_long {
         // As many requests as in a short seed.
         world.clients.think_max *= 10;
     }
     world.start_clients(rng.named("how many").between(2, 5));
+    world.form_cluster(HOME);
     let mut run = Run {
         world,
         rng: rng.named("faults"),
