@@ -46,6 +46,13 @@ pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, Config
     config.validate()
 }
 
+/// Returns `true` if `nodes` include a majority of each set of voters: two during joint consensus.
+pub(super) fn is_quorum(voter_sets: &[BTreeSet<NodeId>], nodes: &BTreeSet<NodeId>) -> bool {
+    voter_sets
+        .iter()
+        .all(|voters| 2 * voters.intersection(nodes).count() > voters.len())
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

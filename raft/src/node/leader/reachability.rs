@@ -16,7 +16,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep};
 
-use crate::node::consensus::Raft;
+use crate::node::consensus::{Raft, is_quorum};
 use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 use crate::peer::{PeerClient, ReadIndexError};
@@ -122,8 +122,7 @@ impl Reachability {
             (node == me || self.peers.read_index(node).await == no_leader).then_some(node)
         });
         let leaderless: BTreeSet<_> = join_all(replies).await.into_iter().flatten().collect();
-        let mut sets = stored.membership().get_joint_config().iter();
-        let is_majority = sets.all(|set| 2 * set.intersection(&leaderless).count() > set.len());
+        let is_majority = is_quorum(stored.membership().get_joint_config(), &leaderless);
         let (_, rank) = leaderless.iter().zip(0..).find(|(node, _)| **node == me)?;
         is_majority.then_some(rank)
     }

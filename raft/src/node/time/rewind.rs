@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::wall_clock::built_ms;
 use crate::api::DATE_TOLERANCE_MS;
-use crate::node::consensus::Raft;
+use crate::node::consensus::{Raft, is_quorum};
 use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::node::writes::proposer::propose;
@@ -88,6 +88,5 @@ async fn is_confirmed(state: &NodeState, raft: &Raft, peers: &PeerClient, clock_
         .map(|reply| reply.contact.node)
         .chain([state.id])
         .collect();
-    let mut sets = stored.membership().get_joint_config().iter();
-    sets.all(|voters| 2 * voters.intersection(&agreeing).count() > voters.len())
+    is_quorum(stored.membership().get_joint_config(), &agreeing)
 }
