@@ -19,7 +19,7 @@ const IGNORED: [fn() -> SignalKind; 4] = [
     SignalKind::alarm,
 ];
 
-fn listen(kind: SignalKind) -> Result<Signal, Failure> {
+pub(crate) fn listen(kind: SignalKind) -> Result<Signal, Failure> {
     signal(kind).map_err(|error| Failure::caused_by("cannot listen for signals", &error))
 }
 

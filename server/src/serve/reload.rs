@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evermind_api::{AdminTokens, App, MetricsAccess};
 use evermind_process::exit::Failure;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 
 use crate::config::{ListenAddress, ParseUrl, ServeConfig, check};
@@ -45,8 +45,7 @@ pub(super) struct Reloader {
 impl Reloader {
     /// Starts to handle SIGHUP. Returns the settings, which at first come from `config`.
     pub(super) fn spawn(self, config: &ServeConfig) -> Result<watch::Receiver<Reloaded>, Failure> {
-        let mut hangups = signal(SignalKind::hangup())
-            .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
+        let mut hangups = crate::shutdown::listen(SignalKind::hangup())?;
         let listen = config.listen.clone();
         let (sender, receiver) = watch::channel(Reloaded::new(config, &listen));
         let reload = Arc::new(move || match self.reload() {
