@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{Acquire, Action, NodeId};
-use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
@@ -248,7 +248,9 @@ impl Backend for Node {
         ttl: Duration,
         replaces: Replaces,
     ) -> Result<NewJoinToken, NodeError> {
-        if replaces != Replaces::ByAddress && self.read_local(LockTable::level) == LEVEL_MIN {
+        if replaces != Replaces::ByAddress
+            && self.read_local(LockTable::cluster_version) == CLUSTER_VERSION_MIN
+        {
             return Err(NodeError::NotUpgraded);
         }
         let (token, expires_ms) = Node::join_token(self, uses, ttl, replaces);

@@ -1,9 +1,9 @@
 //! The most expensive states and inputs of the commands on accounts, members and the audit log.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Action, AddMember, AuditEntry, AuditId, ChangeMember, KeyHash, MemberReport, UpdateLicence,
 };
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::limits::{
     API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
     KEYS_PER_REQUEST_MAX, LICENCES_MAX, LOGOUTS_PER_GROUP_MAX, MEMBERS_MAX,
@@ -118,7 +118,7 @@ const LAST_NODE: u64 = MEMBERS_MAX as u64 - 1;
 
 fn info() -> NodeInfo {
     NodeInfo {
-        level: LEVEL_MAX,
+        cluster_version: CLUSTER_VERSION_MAX,
         ..NodeInfo::default()
     }
 }
@@ -177,7 +177,7 @@ pub(crate) fn initialize_cluster(_: &mut World) -> Action {
         peer: format!("{}:7610", node_name(node)),
     };
     Action::Initialize(Initialize {
-        level: LEVEL_MAX,
+        cluster_version: CLUSTER_VERSION_MAX,
         global_prefix: "evermind".to_owned(),
         members: (1..=LAST_NODE).map(|node| (node, member(node))).collect(),
         first_token: 1,
@@ -258,7 +258,7 @@ pub(crate) fn end_hold_off(_: &mut World) -> Action {
     Action::EndHoldOff
 }
 
-pub(crate) fn raise_level(w: &mut World) -> Action {
+pub(crate) fn raise_cluster_version(w: &mut World) -> Action {
     members(w);
-    Action::RaiseLevel(LEVEL_MAX)
+    Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)
 }

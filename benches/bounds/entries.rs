@@ -86,7 +86,7 @@ cases! {
     Action::AddMember(_) => admin::add_member;
     Action::ChangeMember(_) => admin::change_member;
     Action::RemoveMember(_) => admin::remove_member;
-    Action::RaiseLevel(_) => admin::raise_level;
+    Action::RaiseClusterVersion(_) => admin::raise_cluster_version;
 }
 
 impl Case {

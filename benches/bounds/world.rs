@@ -1,12 +1,12 @@
 //! A lock table at the newest cluster version, and the commands that fill it.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Acquire, Action, Claim, ClientId, ClientOperation, Command, CreateLicence, Description,
     Idempotency, KeyHash, KeyId, KeySet, LicenceId, LockKeys, NodeId, OpId, Operation, RequestName,
     SessionCommand, SessionId, SessionStep, Settled, Stamp,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::licence::Period;
 use evermind_lock::limits::{
     HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX,
@@ -58,7 +58,7 @@ impl World {
             log_index: 0,
             numbers: 0,
         };
-        world.must(Action::RaiseLevel(LEVEL_MAX));
+        world.must(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
         world
     }
 

@@ -1,11 +1,11 @@
 //! The cost of one entry in the lock table, at the highest cluster version and with 10,000 other
 //! leases.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, Command, Extend, KeyHash, KeyId, OpId, Operation, Release,
     Stamp,
 };
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::limits::{WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::table::{AttachmentState, EntryContext, LockTable};
@@ -143,7 +143,7 @@ impl Bench {
             holder: Holder::new("0192d3a0-0000-7000-8000-000000000000").unwrap(),
             keys: (0..BATCH).map(|n| key("key", n)).collect(),
         };
-        bench.apply([Action::RaiseLevel(LEVEL_MAX)]);
+        bench.apply([Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)]);
         bench.apply([Action::AddApiKey {
             hash: KeyHash([1; 32]),
             identity: IdentityId::new("default").unwrap(),

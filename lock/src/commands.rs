@@ -61,8 +61,9 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             hash,
             terms,
         } => {
-            let level = state.level();
-            let created = (state.accounts).create_key(&licence, hash, terms, level, state.wall_ms);
+            let cluster_version = state.cluster_version();
+            let created =
+                (state.accounts).create_key(&licence, hash, terms, cluster_version, state.wall_ms);
             return created.map(Outcome::ApiKeyCreated);
         }
         Action::BeginAudit(entry) => {
@@ -90,7 +91,9 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::RecordMember(report) => state.cluster.record(report)?,
         Action::ChangeMember(change) => state.cluster.change(change)?,
         Action::RemoveMember(node) => remove_member(t, node)?,
-        Action::RaiseLevel(level) => state.cluster.raise_level(level)?,
+        Action::RaiseClusterVersion(cluster_version) => {
+            state.cluster.raise_cluster_version(cluster_version)?;
+        }
         Action::AdmitName { name, role } => state.cluster.admit(name, role)?,
         Action::NameMember { node, name } => state.cluster.name(node, name)?,
         Action::Initialize(initial) => initialize(t, initial),
@@ -119,7 +122,7 @@ fn initialize(t: &mut Transition<'_>, initial: Initialize) {
         initial.global_prefix,
         initial.members,
         first_token,
-        initial.level,
+        initial.cluster_version,
     );
     if initial.hold_off_ms > 0 {
         let hold_off_ms = initial.hold_off_ms.min(LEASE_MS_MAX);

@@ -3,12 +3,12 @@
 pub mod audit;
 pub mod claim;
 pub(crate) mod client_operation;
+pub mod cluster_version;
 pub mod command;
 pub mod description;
 pub(crate) mod ids;
 pub mod key_set;
 pub mod key_terms;
-pub mod level;
 pub mod licence;
 pub mod limits;
 pub mod lineage;

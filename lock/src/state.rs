@@ -23,10 +23,10 @@ use logouts::LogoutLists;
 use sessions::Sessions;
 
 use crate::claim::LockMode;
+use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
-use crate::level::{ClusterVersion, LEVEL_2};
 use crate::lineage::Lineage;
 use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
 use crate::names::{Holder, IdentityId, Resource};
@@ -122,8 +122,8 @@ impl State {
     }
 
     #[inline]
-    pub(crate) fn level(&self) -> ClusterVersion {
-        self.cluster.settings().level
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        self.cluster.settings().cluster_version
     }
 
     /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key.
@@ -260,7 +260,7 @@ impl State {
     /// block the removal indefinitely.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         self.attachments.has_attached_of(node)
-            || self.level() < LEVEL_2 && self.attachments.has_detached_of(node)
+            || self.cluster_version() < CLUSTER_VERSION_2 && self.attachments.has_detached_of(node)
     }
 
     /// Returns `true` if an acquire is still queued although its client has reported that it no
@@ -269,7 +269,7 @@ impl State {
     #[inline]
     pub(crate) fn has_settled_waits(&self) -> bool {
         crate::mutant!(SettledWaitGranted: return false);
-        self.requests.clients.has_settled_waits() && self.level() >= LEVEL_2
+        self.requests.clients.has_settled_waits() && self.cluster_version() >= CLUSTER_VERSION_2
     }
 
     /// Returns the cluster time after which a grant expires, in ms.

@@ -50,7 +50,7 @@ pub struct MemberStatus {
     /// The id of the member that this member replaces, if any.
     pub replaces: Option<NodeId>,
     /// The highest cluster version that the member supports; 0 before first contact.
-    pub level: u8,
+    pub cluster_version: u8,
     /// The member's region label.
     pub region: String,
     /// The version of the member's binary; empty before first contact.
@@ -84,8 +84,8 @@ pub struct ClusterStatus {
     pub global_prefix: String,
     /// The short ids of the clusters that this cluster has succeeded.
     pub ancestors: Vec<u32>,
-    /// The cluster version, which selects the formats in use: see [`evermind_lock::level`].
-    pub level: u8,
+    /// The cluster version, which selects the formats in use: see [`evermind_lock::cluster_version`].
+    pub cluster_version: u8,
     /// True during joint consensus, when commits need a majority of both the old and the new voters
     /// (Raft dissertation, section 4.3).
     pub joint: bool,

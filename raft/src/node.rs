@@ -126,15 +126,21 @@ impl Node {
             }
         }
         // Refuse this outside the log, because an older member could not even read the entry.
-        if let Action::RaiseLevel(level) = action
-            && let Some((node, level)) = state.peers.older_than(level).or_else(|| {
-                state.table.read(|table| {
-                    let old = table.members().find(|member| member.info.level < level);
-                    old.map(|member| (member.node, member.info.level))
+        if let Action::RaiseClusterVersion(cluster_version) = action
+            && let Some((node, cluster_version)) =
+                state.peers.older_than(cluster_version).or_else(|| {
+                    state.table.read(|table| {
+                        let old = table
+                            .members()
+                            .find(|member| member.info.cluster_version < cluster_version);
+                        old.map(|member| (member.node, member.info.cluster_version))
+                    })
                 })
-            })
         {
-            let refusal = Refusal::Member(MemberRefusal::TooOld { node, level });
+            let refusal = Refusal::Member(MemberRefusal::TooOld {
+                node,
+                cluster_version,
+            });
             return Ok(Decision {
                 log_index: state.applied_index(),
                 outcome: Outcome::Refused(refusal),

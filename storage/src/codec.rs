@@ -1,7 +1,7 @@
 //! The encoding of all stored and replicated values: a version byte, then size-limited bincode.
 //!
 //! The byte names the lowest cluster version in which the value may exist: see
-//! [`evermind_lock::level`]. So an older binary reports a value as too new instead of as damaged.
+//! [`evermind_lock::cluster_version`]. So an older binary reports a value as too new instead of as damaged.
 //!
 //! | byte | meaning |
 //! | --- | --- |
@@ -13,7 +13,7 @@ use bincode::de::read::{Reader as _, SliceReader};
 use bincode::de::{BorrowDecode as _, Decoder as _, DecoderImpl};
 use bincode::error::DecodeError;
 use bincode::serde::BorrowCompat;
-use evermind_lock::level::{LEVEL_MAX, LEVEL_MIN};
+use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -31,7 +31,7 @@ const DEVELOPMENT_BYTE: u8 = 2;
 pub enum Unsupported {
     /// The data needs this cluster version, which only a newer binary supports.
     #[error(
-        "written by cluster version {0}, but this binary supports only versions up to {LEVEL_MAX}"
+        "written by cluster version {0}, but this binary supports only versions up to {CLUSTER_VERSION_MAX}"
     )]
     TooNew(u8),
     /// A development build before 0.2.0 wrote the data at cluster version 2.
@@ -57,21 +57,21 @@ impl Unsupported {
     }
 }
 
-/// Returns the byte that stands for cluster version `level` in stored and sent data.
-pub fn version_byte(level: u8) -> u8 {
-    level.saturating_add(u8::from(level >= DEVELOPMENT_BYTE))
+/// Returns the byte that stands for `cluster_version` in stored and sent data.
+pub fn version_byte(cluster_version: u8) -> u8 {
+    cluster_version.saturating_add(u8::from(cluster_version >= DEVELOPMENT_BYTE))
 }
 
 /// Returns the cluster version that a stored or sent byte stands for. Fails if it is the byte of a
-/// development build, or if the version is above [`LEVEL_MAX`].
+/// development build, or if the version is above [`CLUSTER_VERSION_MAX`].
 pub fn supported_version(byte: u8) -> Result<u8, Unsupported> {
-    let level = byte - u8::from(byte > DEVELOPMENT_BYTE);
+    let cluster_version = byte - u8::from(byte > DEVELOPMENT_BYTE);
     if byte == DEVELOPMENT_BYTE {
         Err(Unsupported::Development)
-    } else if level > LEVEL_MAX {
-        Err(Unsupported::TooNew(level))
+    } else if cluster_version > CLUSTER_VERSION_MAX {
+        Err(Unsupported::TooNew(cluster_version))
     } else {
-        Ok(level)
+        Ok(cluster_version)
     }
 }
 
@@ -105,12 +105,12 @@ fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<
 /// # Panics
 /// If bincode cannot encode the value, which never happens for Evermind's stored types.
 pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    encode_at(LEVEL_MIN, value, out);
+    encode_at(CLUSTER_VERSION_MIN, value, out);
 }
 
-/// Appends the encoding of `value` to `out`, tagged as requiring cluster version `level` or later.
-pub fn encode_at<T: Serialize>(level: u8, value: &T, out: &mut Vec<u8>) {
-    out.push(version_byte(level));
+/// Appends the encoding of `value` to `out`, tagged as requiring `cluster_version` or later.
+pub fn encode_at<T: Serialize>(cluster_version: u8, value: &T, out: &mut Vec<u8>) {
+    out.push(version_byte(cluster_version));
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
         .expect("stored types always encode with bincode");
 }
@@ -127,7 +127,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     const DECODED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
     let (byte, body) = bytes.split_first().ok_or(CodecError::Empty)?;
-    if supported_version(*byte)? < LEVEL_MIN {
+    if supported_version(*byte)? < CLUSTER_VERSION_MIN {
         return Err(DecodeError::Other("invalid version byte").into());
     }
     let mut decoder = DecoderImpl::new(SliceReader::new(body), config::<DECODED_BYTES_MAX>(), ());

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::Action;
-use evermind_lock::level::LEVEL_MIN;
 use openraft::{EmptyNode, EntryPayload, Membership};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -198,21 +198,21 @@ enum PayloadRef<'a> {
 /// Appends the encoding of an entry to `out`.
 pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     let LogIdRecord { term, index } = entry.log_id.into();
-    let mut level = LEVEL_MIN;
+    let mut cluster_version = CLUSTER_VERSION_MIN;
     let payload = match &entry.payload {
         EntryPayload::Blank => PayloadRef::Blank,
         EntryPayload::Normal(proposal) => {
-            level = match &proposal.command.action {
+            cluster_version = match &proposal.command.action {
                 // Later entries follow the rules of that version, even in the layouts of version 1.
-                Action::RaiseLevel(raised) => LEVEL_MIN.max(*raised),
-                action => action.level(),
+                Action::RaiseClusterVersion(raised) => CLUSTER_VERSION_MIN.max(*raised),
+                action => action.cluster_version(),
             };
             PayloadRef::Normal(proposal)
         }
         EntryPayload::Membership(membership) => PayloadRef::Membership(membership.into()),
     };
     codec::encode_at(
-        level,
+        cluster_version,
         &EntryRef {
             term,
             index,
@@ -226,7 +226,7 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
 pub fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
     let entry = codec::decode::<EntryRecord>(bytes)?;
     if let PayloadRecord::Normal(proposal) = &entry.payload
-        && let Action::RaiseLevel(raised) = proposal.command.action
+        && let Action::RaiseClusterVersion(raised) = proposal.command.action
         && raised > codec::supported_version(bytes[0])?
     {
         // Only development builds raised the cluster version in an entry of an older version.

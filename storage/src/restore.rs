@@ -211,7 +211,8 @@ fn records(
     });
     let id = ids.max().unwrap_or(0).saturating_add(1);
     let dropped = RecordKey::Audit(AuditId(id.saturating_sub(AUDIT_EVENTS_MAX as u64)));
-    let has_log = old.level() >= Action::BeginAudit(event.entry.clone()).level();
+    let has_log =
+        old.cluster_version() >= Action::BeginAudit(event.entry.clone()).cluster_version();
     let added = has_log.then_some((RecordKey::Audit(AuditId(id)), Record::Audit(event)));
     let records = old.into_restored(restoration);
     records.filter(move |(key, _)| *key != dropped).chain(added)

@@ -174,7 +174,7 @@ pub(crate) fn cluster_info(
         wanted: member.wanted.map_or(WantedRole::Voter, wanted_role),
         region: member.region.clone(),
         version: member.version.clone(),
-        level: member.level,
+        level: member.cluster_version,
         lag: member.lag,
         silence_ms: member
             .silence
@@ -201,7 +201,7 @@ pub(crate) fn cluster_info(
             .collect(),
         applied_index: status.applied_index,
         global_prefix: status.global_prefix.clone(),
-        level: status.level,
+        level: status.cluster_version,
         joint: status.joint,
         healthy: status.is_healthy(),
         failure_tolerance: status.failure_tolerance(),

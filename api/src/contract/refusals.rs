@@ -300,8 +300,11 @@ fn member(refusal: MemberRefusal) -> Problem {
         MemberRefusal::HasWaits => {
             conflict("the node still has clients waiting for locks".to_owned())
         }
-        MemberRefusal::TooOld { node, level } => conflict(format!(
-            "node {node} supports only cluster versions up to {level}: upgrade it first, or remove it"
+        MemberRefusal::TooOld {
+            node,
+            cluster_version,
+        } => conflict(format!(
+            "node {node} supports only cluster versions up to {cluster_version}: upgrade it first, or remove it"
         )),
     }
 }

@@ -29,7 +29,10 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     state.http_metrics.write(&mut page);
     state.gauges.write(&mut page);
     process::write(&mut page);
-    let labels = [env!("CARGO_PKG_VERSION"), &status.cluster.level.to_string()];
+    let labels = [
+        env!("CARGO_PKG_VERSION"),
+        &status.cluster.cluster_version.to_string(),
+    ];
     page.count(BUILD_INFO, &labels, 1);
     page
 }

@@ -149,7 +149,7 @@ impl Record {
                 record.with("name", name).with("role", &wanted_role(*role))
             }
             Action::AddApiKey { identity, .. } => record.with("identity", identity),
-            Action::RaiseLevel(level) => record.with("level", &level),
+            Action::RaiseClusterVersion(cluster_version) => record.with("level", &cluster_version),
             Action::ForceRelease(force) => record
                 .with("identity", &force.resource.identity)
                 .with("lock", &quoted(&force.resource.key))

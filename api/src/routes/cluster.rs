@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Action, ChangeMember};
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
 use evermind_lock::outcome::{MemberRefusal, Refusal};
 use evermind_protocol::{JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest};
@@ -200,22 +200,30 @@ pub(crate) async fn lead<B: Backend>(
     responses((status = 204, description = "The cluster version is raised, or was already current")),
     extensions(("x-errors" = json!("ClusterConflict OutcomeUnknown"))),
 ))]
-pub(crate) async fn raise_level<B: Backend>(
+pub(crate) async fn raise_cluster_version<B: Backend>(
     operator: Operator,
     sender: Sender,
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<UpgradeQuery>,
 ) -> Result<Response<Body>, Problem> {
     let supported = state.find_local(|table| {
-        let lowest = table.members().map(|member| member.info.level).min();
-        lowest.filter(|lowest| *lowest > table.level())
+        let lowest = table
+            .members()
+            .map(|member| member.info.cluster_version)
+            .min();
+        lowest.filter(|lowest| *lowest > table.cluster_version())
     });
-    // If no higher version is common to all members, propose `LEVEL_MAX`, so that the refusal names
+    // If no higher version is common to all members, propose `CLUSTER_VERSION_MAX`, so that the refusal names
     // an outdated member.
-    let level = supported.unwrap_or(LEVEL_MAX);
+    let cluster_version = supported.unwrap_or(CLUSTER_VERSION_MAX);
     let status = state.backend.status().cluster;
-    if level > status.level && !query.force {
+    if cluster_version > status.cluster_version && !query.force {
         check_all_respond(&state.backend, &status).await?;
     }
-    audit::change(&state, (operator, sender), Action::RaiseLevel(level)).await
+    audit::change(
+        &state,
+        (operator, sender),
+        Action::RaiseClusterVersion(cluster_version),
+    )
+    .await
 }

@@ -272,7 +272,7 @@ async fn the_end_of_the_hold_off_needs_cluster_version_2() {
     let path = "/admin/cluster/hold-off";
     assert_eq!(server.admin("DELETE", path, None).await.status, 204);
     assert_eq!(server.fake.commands(), ["EndHoldOff"]);
-    assert_eq!(Action::EndHoldOff.level(), 2);
+    assert_eq!(Action::EndHoldOff.cluster_version(), 2);
 }
 
 #[tokio::test]

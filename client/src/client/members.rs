@@ -145,7 +145,7 @@ impl Client {
     /// Raises the cluster version to the highest version that all nodes support. Older binaries
     /// that do not support it can no longer start. Fails if the cluster refuses or is unreachable.
     /// Without `force`, the cluster refuses while a member is down.
-    pub async fn raise_level(&self, force: bool) -> Result<(), Error> {
+    pub async fn raise_cluster_version(&self, force: bool) -> Result<(), Error> {
         let call = Call::new(Method::POST, format!("/admin/cluster/level?force={force}"));
         self.execute(call).await
     }

@@ -106,7 +106,7 @@ pub(super) enum What {
     ReserveNode(u8),
     ChangeMember(u8, u8, Option<u8>),
     RemoveMember(u8),
-    RaiseLevel(u8),
+    RaiseClusterVersion(u8),
     UpdateLicence {
         licence: Number,
         /// Each field has a flag that is true if the field changes.
@@ -127,7 +127,7 @@ pub(super) enum What {
 pub(super) fn info(number: u8) -> NodeInfo {
     NodeInfo {
         peer: format!("a:{}", number % 4),
-        level: number % 4,
+        cluster_version: number % 4,
         ..NodeInfo::default()
     }
 }
@@ -146,7 +146,7 @@ fn named_action(what: &What) -> Option<Action> {
                 peer: info(node).peer,
             };
             Action::Initialize(Initialize {
-                level: 2 + (number >> 6 & 1),
+                cluster_version: 2 + (number >> 6 & 1),
                 global_prefix: "p".to_owned(),
                 members: (1..=3).map(|node| (node.into(), member(node))).collect(),
                 first_token: u64::from(number % 4) << 50,
@@ -166,7 +166,7 @@ fn named_action(what: &What) -> Option<Action> {
             node: u64::from(number % 8),
             name: node_name(number / 8),
         },
-        What::RaiseLevel(number @ 208..) => Action::RewindDate(1 << (number - 208)),
+        What::RaiseClusterVersion(number @ 208..) => Action::RewindDate(1 << (number - 208)),
         What::RemoveMember(number @ 128..) => Action::LogOut(
             LoginGroup([number.saturating_sub(248); 8]),
             Login {
@@ -174,7 +174,7 @@ fn named_action(what: &What) -> Option<Action> {
                 id: [0; 12],
             },
         ),
-        What::RaiseLevel(128..) => Action::EndHoldOff,
+        What::RaiseClusterVersion(128..) => Action::EndHoldOff,
         _ => return None,
     })
 }
@@ -420,7 +420,9 @@ pub(super) fn action(what: &What) -> Action {
             replaces: replaces.map(|old| u64::from(old % 8)),
         }),
         What::RemoveMember(node) => Action::RemoveMember(u64::from(node % 8)),
-        What::RaiseLevel(level) => Action::RaiseLevel(level % 4),
+        What::RaiseClusterVersion(cluster_version) => {
+            Action::RaiseClusterVersion(cluster_version % 4)
+        }
         What::AddApiKey(key, of) => Action::AddApiKey {
             hash: hash(key),
             identity: identity(of),

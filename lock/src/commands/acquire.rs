@@ -4,9 +4,9 @@ use super::attach::attach;
 use super::classify::{Case, classify};
 use super::idempotency::{authorize, look_up};
 use super::request::{Progress, Request};
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::command::{Acquire, Description, LockMode};
 use crate::ids::OpId;
-use crate::level::LEVEL_2;
 use crate::limits::{CLAIMS_PER_SESSION_MAX, HOLDING_BYTES, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use crate::lock_event::{LockChange, LockUse};
 use crate::metering::Bill;
@@ -143,7 +143,7 @@ fn look_up_current(
 /// Runs the checks and the cleanup that precede both a new acquire and a retry.
 #[inline]
 fn prepare(t: &mut Transition<'_>, resource: &Resource, acquire: &Acquire) -> Result<(), Refusal> {
-    if t.state.level() >= LEVEL_2 {
+    if t.state.cluster_version() >= CLUSTER_VERSION_2 {
         // Also for a holder: it may have released the lock since the backup, and reused its uuid.
         t.state.hold_off.check(t.now_ms())?;
     }
@@ -166,11 +166,15 @@ fn confirm(
     granted: Granted,
     downgrades: bool,
 ) -> Result<Outcome, Refusal> {
-    let (resource, acquire, level) = (&request.resource, request.acquire, t.state.level());
+    let (resource, acquire, cluster_version) = (
+        &request.resource,
+        request.acquire,
+        t.state.cluster_version(),
+    );
     (t.state.accounts).check_quota(request.bill, t.state.wall_ms)?;
     if downgrades
         && let Some(limit) =
-            (t.state.locks).byte_limit(resource, &acquire.claim, HOLDING_BYTES, level)
+            (t.state.locks).byte_limit(resource, &acquire.claim, HOLDING_BYTES, cluster_version)
     {
         return Err(Refusal::LimitReached(limit));
     }
@@ -190,7 +194,8 @@ fn confirm(
 fn grant(t: &mut Transition<'_>, request: &Request<'_>) -> Result<Outcome, Refusal> {
     let resource = &request.resource;
     let (lease_ms, description) = admit(t.state, request)?;
-    let limit = (t.state.locks).grant_limit(resource, &request.acquire.claim, t.state.level());
+    let limit =
+        (t.state.locks).grant_limit(resource, &request.acquire.claim, t.state.cluster_version());
     begin(t, request, limit, &description)?;
     let waiter = request.waiter(t, lease_ms);
     let grant = t.grant(resource, &waiter, None, Some(request.operation));
@@ -214,7 +219,7 @@ fn wait(
         }
         return Err(request.refuse(t));
     }
-    let limit = (t.state.locks).waiter_limit(resource, queue_len, claim, t.state.level());
+    let limit = (t.state.locks).waiter_limit(resource, queue_len, claim, t.state.cluster_version());
     begin(t, request, limit, &description)?;
     t.join(resource, waiter);
     Ok(Outcome::Queued)

@@ -34,7 +34,7 @@ pub(super) fn attach(
     } else if new_name.is_some() && waiter.names.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
         Some(Limit::IdempotencyKeysPerWaiter)
     } else if is_free {
-        locks.lease_limit(&request.resource, key_count, t.state.level())
+        locks.lease_limit(&request.resource, key_count, t.state.cluster_version())
     } else {
         None
     };

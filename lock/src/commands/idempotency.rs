@@ -1,10 +1,10 @@
 //! At-most-once execution of retried requests.
 
+use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::Idempotency;
 use crate::ids::KeyId;
 use crate::key_set::LockKeys;
 use crate::key_terms::Permission;
-use crate::level::LEVEL_3;
 use crate::names::{Holder, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
@@ -61,11 +61,19 @@ pub(super) fn look_up(
     let Some(idempotency) = idempotency else {
         return Ok(Lookup::New(None));
     };
-    let (level, now_ms) = (t.state.level(), t.now_ms());
+    let (cluster_version, now_ms) = (t.state.cluster_version(), t.now_ms());
     let scope = (&caller.identity, caller.prefix.as_ref());
-    let is_capped =
-        caller.has_quota && level >= LEVEL_3 && is_capped(t.state, caller, operation, claim);
-    (t.state.requests).look_up(scope, operation, idempotency, is_capped, level, now_ms)
+    let is_capped = caller.has_quota
+        && cluster_version >= CLUSTER_VERSION_3
+        && is_capped(t.state, caller, operation, claim);
+    (t.state.requests).look_up(
+        scope,
+        operation,
+        idempotency,
+        is_capped,
+        cluster_version,
+        now_ms,
+    )
 }
 
 pub(super) struct HolderRequest<'a> {

@@ -8,9 +8,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
 use crate::claim::{Claim, ClaimOptions, Lifetime};
+use crate::cluster_version::{
+    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_MIN, ClusterVersion,
+};
 use crate::command::{Acquire, Action, Extend, Initialize, Release, Resume};
 use crate::key_set::LockKeys;
-use crate::level::{ClusterVersion, LEVEL_2, LEVEL_3, LEVEL_MIN};
 use crate::session::{SessionCommand, SessionStep};
 
 /// The tuple length passed to serde: at least the field count of any action. Not written to disk.
@@ -38,7 +40,7 @@ enum Tag {
     AddMember,
     ChangeMember,
     RemoveMember,
-    RaiseLevel,
+    RaiseClusterVersion,
     UpdateLicence,
     CreateLimitedKey,
     BeginAudit,
@@ -74,10 +76,10 @@ enum StepTag {
 
 impl Action {
     /// Returns the lowest cluster version whose log may contain this action.
-    pub fn level(&self) -> ClusterVersion {
+    pub fn cluster_version(&self) -> ClusterVersion {
         let needs_version_2 = match self {
-            Self::Initialize(initial) => return initial.level.max(LEVEL_2),
-            Self::RewindDate(_) | Self::LogOut(..) => return LEVEL_3,
+            Self::Initialize(initial) => return initial.cluster_version.max(CLUSTER_VERSION_2),
+            Self::RewindDate(_) | Self::LogOut(..) => return CLUSTER_VERSION_3,
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
@@ -100,7 +102,11 @@ impl Action {
             | Self::SetLimit(_) => true,
             _ => false,
         };
-        if needs_version_2 { LEVEL_2 } else { LEVEL_MIN }
+        if needs_version_2 {
+            CLUSTER_VERSION_2
+        } else {
+            CLUSTER_VERSION_MIN
+        }
     }
 }
 
@@ -146,7 +152,7 @@ impl Serialize for Action {
             Self::AddMember(value) => (Tag::AddMember, value).serialize(s),
             Self::ChangeMember(value) => (Tag::ChangeMember, value).serialize(s),
             Self::RemoveMember(value) => (Tag::RemoveMember, value).serialize(s),
-            Self::RaiseLevel(value) => (Tag::RaiseLevel, value).serialize(s),
+            Self::RaiseClusterVersion(value) => (Tag::RaiseClusterVersion, value).serialize(s),
             Self::UpdateLicence(value) => (Tag::UpdateLicence, value).serialize(s),
             Self::BeginAudit(value) => (Tag::BeginAudit, value).serialize(s),
             Self::ForceRelease(value) => (Tag::ForceRelease, value).serialize(s),
@@ -172,10 +178,10 @@ impl Serialize for Action {
             Self::ReserveNode { token } => (Tag::ReserveNode, token).serialize(s),
             Self::Initialize(i) => {
                 let fields = (&i.global_prefix, &i.members, i.first_token, i.hold_off_ms);
-                if i.level < LEVEL_3 {
+                if i.cluster_version < CLUSTER_VERSION_3 {
                     (Tag::Initialize, fields).serialize(s)
                 } else {
-                    (Tag::InitializeAt, i.level, fields).serialize(s)
+                    (Tag::InitializeAt, i.cluster_version, fields).serialize(s)
                 }
             }
             Self::AdmitName { name, role } => (Tag::AdmitName, name, role).serialize(s),
@@ -294,7 +300,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::AddMember => Action::AddMember(next(f)?),
             Tag::ChangeMember => Action::ChangeMember(next(f)?),
             Tag::RemoveMember => Action::RemoveMember(next(f)?),
-            Tag::RaiseLevel => Action::RaiseLevel(next(f)?),
+            Tag::RaiseClusterVersion => Action::RaiseClusterVersion(next(f)?),
             Tag::UpdateLicence => Action::UpdateLicence(next(f)?),
             Tag::BeginAudit => Action::BeginAudit(next(f)?),
             Tag::ForceRelease => Action::ForceRelease(next(f)?),
@@ -330,7 +336,8 @@ impl<'de> Visitor<'de> for ActionVisitor {
             },
             Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
             Tag::Initialize | Tag::InitializeAt => Action::Initialize(Initialize {
-                level: next_if(matches!(tag, Tag::InitializeAt), f)?.unwrap_or(LEVEL_2),
+                cluster_version: next_if(matches!(tag, Tag::InitializeAt), f)?
+                    .unwrap_or(CLUSTER_VERSION_2),
                 global_prefix: next(f)?,
                 members: next(f)?,
                 first_token: next(f)?,

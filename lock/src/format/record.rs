@@ -7,10 +7,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
 use crate::audit::AuditEvent;
+use crate::cluster_version::{
+    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_MIN, ClusterVersion,
+};
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
-use crate::level::{ClusterVersion, LEVEL_2, LEVEL_3, LEVEL_MIN};
 pub use crate::licence::{ApiKey, Licence};
 pub use crate::lineage::Lineage;
 use crate::logout::{LoginGroup, Logouts};
@@ -76,11 +78,11 @@ pub enum RecordKey {
 
 impl RecordKey {
     /// Returns the lowest cluster version that can store this key.
-    pub fn level(&self) -> ClusterVersion {
+    pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::IdempotencyDigest(_) | Self::Roster => LEVEL_2,
-            Self::Lineage | Self::Logouts(_) => LEVEL_3,
-            _ => LEVEL_MIN,
+            Self::IdempotencyDigest(_) | Self::Roster => CLUSTER_VERSION_2,
+            Self::Lineage | Self::Logouts(_) => CLUSTER_VERSION_3,
+            _ => CLUSTER_VERSION_MIN,
         }
     }
 }
@@ -121,9 +123,9 @@ pub enum Record {
 impl Record {
     /// Returns the cluster version whose format is used to store this record. That version
     /// introduced the type of the record, or a feature of the lock.
-    pub fn level(&self) -> ClusterVersion {
+    pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => LEVEL_2,
+            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => CLUSTER_VERSION_2,
             Self::KeyTerms(_)
             | Self::Audit(_)
             | Self::Description(_)
@@ -131,9 +133,9 @@ impl Record {
             | Self::ReservedNode(_)
             | Self::Session(_)
             | Self::PinnedLimit(_)
-            | Self::Roster(_) => LEVEL_2,
-            Self::Lineage(_) | Self::Logouts(_) => LEVEL_3,
-            _ => LEVEL_MIN,
+            | Self::Roster(_) => CLUSTER_VERSION_2,
+            Self::Lineage(_) | Self::Logouts(_) => CLUSTER_VERSION_3,
+            _ => CLUSTER_VERSION_MIN,
         }
     }
 }

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 pub use crate::audit::AuditEntry;
 pub use crate::claim::{Claim, Lifetime, LockMode};
 pub use crate::client_operation::{ClientOperation, Settled};
+use crate::cluster_version::ClusterVersion;
 pub use crate::description::Description;
 pub use crate::ids::{AuditId, ClientId, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId};
 pub use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::KeyTerms;
-use crate::level::ClusterVersion;
 use crate::licence::Period;
 use crate::logout::{Login, LoginGroup};
 use crate::member::Role;
@@ -148,7 +148,7 @@ pub enum Action {
     /// node id is rejected from then on.
     RemoveMember(NodeId),
     /// Raises the cluster version, if every member supports the new version.
-    RaiseLevel(ClusterVersion),
+    RaiseClusterVersion(ClusterVersion),
     /// Changes the name, the quota or the expiry of a licence. Its API keys and usage are kept.
     UpdateLicence(UpdateLicence),
     /// Adds an audit event for a change that is about to be made.
@@ -233,7 +233,7 @@ impl Action {
             Action::AddMember(_) => "add-member",
             Action::ChangeMember(_) => "change-member",
             Action::RemoveMember(_) => "remove-member",
-            Action::RaiseLevel(_) => "raise-level",
+            Action::RaiseClusterVersion(_) => "raise-level",
             Action::UpdateLicence(_) => "update-licence",
             Action::BeginAudit(_) => "begin-audit",
             Action::EndAudit { .. } => "end-audit",

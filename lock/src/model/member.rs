@@ -19,7 +19,7 @@ pub struct NodeInfo {
     /// The release version of the binary.
     pub version: String,
     /// The highest cluster version that the binary supports.
-    pub level: u8,
+    pub cluster_version: u8,
 }
 
 /// The desired role of a member. The leader changes the Raft membership to match it.
@@ -94,7 +94,7 @@ pub struct ChangeMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Initialize {
     /// The cluster version to start at. A value below 2 counts as 2.
-    pub level: u8,
+    pub cluster_version: u8,
     /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
     pub global_prefix: String,
     /// The initial voters, up to [`crate::limits::MEMBERS_MAX`].

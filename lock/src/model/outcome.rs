@@ -233,7 +233,7 @@ pub enum MemberRefusal {
         /// the member with the lowest id.
         node: NodeId,
         /// The highest cluster version that the member supports.
-        level: u8,
+        cluster_version: u8,
     },
     /// The cluster has not admitted the name of the joining node.
     NotAdmitted,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::changed::Changed;
 use super::roster::Roster;
+use crate::cluster_version::CLUSTER_VERSION_MIN;
 use crate::ensure::ensure;
 use crate::ids::NodeId;
-use crate::level::LEVEL_MIN;
 use crate::limits::MEMBERS_MAX;
 use crate::member::{AddMember, ChangeMember, Member, MemberReport, Role};
 use crate::outcome::{Limit, MemberRefusal, Refusal};
@@ -17,7 +17,7 @@ mod names;
 /// The settings of the whole cluster. Part of [`crate::record::Meta`].
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Settings {
-    pub(crate) level: u8,
+    pub(crate) cluster_version: u8,
     /// The id of the next joining node; 0 before the bootstrap. Ids are never reused.
     pub(crate) next_node: NodeId,
     /// The prefix of displayed lock names; `None` before the cluster is bootstrapped.
@@ -27,7 +27,7 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            level: LEVEL_MIN,
+            cluster_version: CLUSTER_VERSION_MIN,
             next_node: 0,
             global_prefix: None,
         }
@@ -297,15 +297,15 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn raise_level(&mut self, level: u8) -> Result<(), Refusal> {
+    pub(crate) fn raise_cluster_version(&mut self, cluster_version: u8) -> Result<(), Refusal> {
         let mut members = self.members.values();
-        if let Some(old) = members.find(|member| member.info.level < level) {
+        if let Some(old) = members.find(|member| member.info.cluster_version < cluster_version) {
             return Err(Refusal::Member(MemberRefusal::TooOld {
                 node: old.node,
-                level: old.info.level,
+                cluster_version: old.info.cluster_version,
             }));
         }
-        self.settings.level = self.settings.level.max(level);
+        self.settings.cluster_version = self.settings.cluster_version.max(cluster_version);
         Ok(())
     }
 

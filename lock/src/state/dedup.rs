@@ -3,8 +3,8 @@
 use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
 use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
+use crate::cluster_version::ClusterVersion;
 use crate::collections::HashKey;
-use crate::level::ClusterVersion;
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
@@ -44,7 +44,7 @@ impl Requests {
         operation: OperationKind,
         request: Idempotency,
         is_capped: bool,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         match request.name {
@@ -54,9 +54,9 @@ impl Requests {
                     operation,
                     key,
                 };
-                let id = self.keys.id_of(id, prefix, level);
+                let id = self.keys.id_of(id, prefix, cluster_version);
                 self.keys
-                    .look_up(id, request.fingerprint, is_capped, level, now_ms)
+                    .look_up(id, request.fingerprint, is_capped, cluster_version, now_ms)
             }
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
@@ -65,7 +65,7 @@ impl Requests {
                     &operation,
                     request.fingerprint,
                     is_capped,
-                    level,
+                    cluster_version,
                     now_ms,
                 )
             }

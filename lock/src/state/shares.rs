@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::level::{ClusterVersion, LEVEL_2};
+use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::limits::{POOL_RESERVE_DIVISOR, SMALL_TENANT_DIVISOR};
 use crate::names::IdentityId;
 
@@ -73,9 +73,14 @@ impl<K: Ord + Clone> Shares<K> {
 
     /// Returns `true` if `user` may not take one more unit of a pool. Unlike [`Self::has_room`],
     /// this supports cluster version 1, which reserves no part of a pool for small tenants.
-    pub(super) fn is_used_up(&self, user: &K, capacity: usize, level: ClusterVersion) -> bool {
+    pub(super) fn is_used_up(
+        &self,
+        user: &K,
+        capacity: usize,
+        cluster_version: ClusterVersion,
+    ) -> bool {
         !self.has_room(user, 1, capacity)
-            && (level >= LEVEL_2 || self.own(user) + self.all >= capacity)
+            && (cluster_version >= CLUSTER_VERSION_2 || self.own(user) + self.all >= capacity)
     }
 }
 

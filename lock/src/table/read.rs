@@ -337,9 +337,9 @@ impl LockTable {
         self.state.cluster.settings().global_prefix.as_deref()
     }
 
-    /// Returns the cluster version: see [`crate::level`].
-    pub fn level(&self) -> u8 {
-        self.state.level()
+    /// Returns the cluster version: see [`crate::cluster_version`].
+    pub fn cluster_version(&self) -> u8 {
+        self.state.cluster_version()
     }
 
     /// Returns `true` if the node was removed from the cluster. Its id is never reused.

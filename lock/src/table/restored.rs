@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Frozen;
 use super::LockTable;
+use crate::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use crate::ids::NodeId;
-use crate::level::{LEVEL_2, LEVEL_3};
 use crate::limits::MEMBERS_MAX;
 use crate::lineage::{Ancestor, Lineage};
 use crate::member::{Member, Role};
@@ -82,7 +82,7 @@ impl Frozen {
             self = self.with_admitted_names([]);
         }
         self.lineage = lineage;
-        self.meta.cluster.level = self.level().max(LEVEL_3);
+        self.meta.cluster.cluster_version = self.cluster_version().max(CLUSTER_VERSION_3);
         self
     }
 
@@ -101,9 +101,9 @@ impl Frozen {
         self.meta.next_token
     }
 
-    /// Returns the cluster version: see [`crate::level`].
-    pub fn level(&self) -> u8 {
-        self.meta.cluster.level
+    /// Returns the cluster version: see [`crate::cluster_version`].
+    pub fn cluster_version(&self) -> u8 {
+        self.meta.cluster.cluster_version
     }
 
     /// Returns the latest wall-clock time in any applied log entry, in ms since 1970.
@@ -136,7 +136,7 @@ impl Frozen {
         let roster = Arc::make_mut(&mut self.roster);
         roster.names.clear();
         roster.pending = voters.take(MEMBERS_MAX).collect();
-        self.meta.cluster.level = self.level().max(LEVEL_2);
+        self.meta.cluster.cluster_version = self.cluster_version().max(CLUSTER_VERSION_2);
         self
     }
 
@@ -164,7 +164,7 @@ impl Frozen {
         crate::mutant!(RestoreReusesTokens: let token_floor = 0);
         let above_first = self.roster.first_token.saturating_add(1);
         let next_token = self.meta.next_token.max(token_floor).max(above_first);
-        let roster = (self.level() >= LEVEL_2).then(|| {
+        let roster = (self.cluster_version() >= CLUSTER_VERSION_2).then(|| {
             let roster = self.roster.restored(&self.members, next_token);
             (RecordKey::Roster, Record::Roster(roster))
         });

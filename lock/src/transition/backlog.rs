@@ -6,8 +6,8 @@
 //! waiter depends on still has watchers.
 
 use super::Transition;
+use crate::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use crate::ids::SessionId;
-use crate::level::{LEVEL_2, LEVEL_3};
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::names::{IdentityId, Key, Resource};
 use crate::state::State;
@@ -44,7 +44,7 @@ impl State {
         let session = session.and_then(|(_, ms, id)| Some((ms, self.sessions.next_claim(*id)?)));
         let wait = first(&index.waits, Due::Wait);
         let lease = first(&index.contended, Due::Lease);
-        let next = if self.level() < LEVEL_2 {
+        let next = if self.cluster_version() < CLUSTER_VERSION_2 {
             session.or(wait).or(lease)
         } else {
             // In the order of time, so that a lock which became free within a window is granted.
@@ -149,8 +149,8 @@ impl Transition<'_> {
         let mut copied = Vec::new();
         // One piece of work can use up the budget, so half of the entries start with a cancelled
         // request. The parity of the bits is independent of the identity that starts a round.
-        let mut is_round_over =
-            self.state.level() >= LEVEL_2 && self.log_index.count_ones().is_multiple_of(2);
+        let mut is_round_over = self.state.cluster_version() >= CLUSTER_VERSION_2
+            && self.log_index.count_ones().is_multiple_of(2);
         while self.budget > 0 {
             self.state.index_contentions();
             // Cancelled requests get one turn after each round, and all turns if there is none.
@@ -158,7 +158,8 @@ impl Transition<'_> {
                 continue;
             }
             if let Some(work) = self.next_in_turn(&mut round) {
-                is_round_over = round.0.is_empty() && self.state.level() >= LEVEL_2;
+                is_round_over =
+                    round.0.is_empty() && self.state.cluster_version() >= CLUSTER_VERSION_2;
                 self.perform(work, &mut copied);
                 continue;
             }
@@ -167,7 +168,7 @@ impl Transition<'_> {
             }
             // The remaining work changes no outcome.
             let now_ms = self.now_ms();
-            if self.state.level() < LEVEL_3
+            if self.state.cluster_version() < CLUSTER_VERSION_3
                 && let Some(work) = self.next_routine_before_version_3(&mut sessions)
             {
                 self.perform(work, &mut copied);
@@ -189,7 +190,7 @@ impl Transition<'_> {
     fn end_cancelled_request(&mut self) -> bool {
         let state = &*self.state;
         // From cluster version 2, the invalid API keys take turns from one entry to the next.
-        let turn = if state.level() < LEVEL_2 {
+        let turn = if state.cluster_version() < CLUSTER_VERSION_2 {
             0
         } else {
             self.log_index
@@ -209,7 +210,7 @@ impl Transition<'_> {
     #[inline]
     fn next_in_turn(&self, round: &mut Round) -> Option<Work> {
         let state = &*self.state;
-        if state.level() < LEVEL_3 {
+        if state.cluster_version() < CLUSTER_VERSION_3 {
             return self.next_urgent(round).map(Work::Lock);
         }
         if state.urgent(None).is_none() {
@@ -244,7 +245,7 @@ impl Transition<'_> {
     fn next_urgent(&self, round: &mut Round) -> Option<Due> {
         let state = &*self.state;
         let first = state.urgent(None)?;
-        if state.level() < LEVEL_2 {
+        if state.cluster_version() < CLUSTER_VERSION_2 {
             return Some(first);
         }
         let identities = || state.urgent_identities();

@@ -2,8 +2,8 @@
 
 use super::Transition;
 use crate::claim::Claim;
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{KeyId, OpId};
-use crate::level::LEVEL_2;
 use crate::limits::EXPIRED_KEYS_PER_UNIT;
 use crate::lock_event::{LockChange, SessionEnd};
 use crate::names::{Holder, Key, Resource};
@@ -53,7 +53,9 @@ impl Transition<'_> {
             let first = lock.and_then(|lock| lock.queue.first_attached());
             first.is_some_and(|ticket| self.is_overdue(resource, ticket))
         };
-        if self.state.level() >= LEVEL_2 && lead.each(claim.keys.set()).any(|r| is_blocked(&r)) {
+        if self.state.cluster_version() >= CLUSTER_VERSION_2
+            && lead.each(claim.keys.set()).any(|r| is_blocked(&r))
+        {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         Ok(())
@@ -101,7 +103,7 @@ impl Transition<'_> {
     /// Removes a lock's expired grants, and calls `expire_wait` to expire one of the lock's waits.
     fn expire_due_lock(&mut self, resource: &Resource, expire_wait: impl FnOnce(&mut Self)) {
         // From cluster version 2 the grants come first, so that a wait is not refused a free lock.
-        if self.state.level() >= LEVEL_2 {
+        if self.state.cluster_version() >= CLUSTER_VERSION_2 {
             self.expire_due_grants(resource);
         }
         expire_wait(self);
@@ -200,7 +202,7 @@ impl Transition<'_> {
     pub(crate) fn revoke_expired(&mut self) {
         if self.state.accounts.has_expired(self.state.wall_ms) {
             let units = self.revoke_expired_keys() / EXPIRED_KEYS_PER_UNIT;
-            if self.state.level() >= LEVEL_2 {
+            if self.state.cluster_version() >= CLUSTER_VERSION_2 {
                 self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
             }
         }

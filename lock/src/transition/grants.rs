@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::Transition;
 use crate::claim::LockMode;
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::level::LEVEL_2;
 use crate::lock_event::{AcquireParams, LockChange};
 use crate::names::Resource;
 use crate::outcome::{Granted, HeldReason, Outcome};
@@ -198,7 +198,8 @@ impl Transition<'_> {
         };
         let (expires_at_ms, left_ms) = self.lease_of(waiter);
         // A grant without options keeps the layout of cluster version 1 until the upgrade.
-        let has_origin = self.state.level() >= LEVEL_2 || waiter.options.is_some();
+        let has_origin =
+            self.state.cluster_version() >= CLUSTER_VERSION_2 || waiter.options.is_some();
         let newest = waiter.attached.last().filter(|_| has_origin);
         let grant = Grant {
             holder: waiter.holder.clone(),

@@ -4,8 +4,8 @@
 //! on it, or in small batches. The outcome is the same as with immediate removal.
 
 use super::Transition;
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{KeyId, OpId};
-use crate::level::LEVEL_2;
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS};
 use crate::lock_event::WaitEnd;
 use crate::names::Resource;
@@ -50,7 +50,7 @@ impl Transition<'_> {
         let has_revoked =
             |requests: &[WaitingRequest]| requests.iter().any(|request| is_revoked(request.caller));
         (waiter.ends_ms() >= state.now_ms
-            || state.level() >= LEVEL_2 && !waiter.mode().is_above_limit())
+            || state.cluster_version() >= CLUSTER_VERSION_2 && !waiter.mode().is_above_limit())
             && waiter
                 .session()
                 .is_none_or(|id| state.sessions.over_ms(id) > state.now_ms)

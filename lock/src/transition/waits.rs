@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Transition;
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::OpId;
 use crate::key_set::KeySet;
-use crate::level::LEVEL_2;
 use crate::limits::{ANSWER_COST, ATTACHMENTS_PER_WAITER_MAX};
 use crate::lock_event::{LockChange, WaitEnd};
 use crate::names::Resource;
@@ -56,7 +56,7 @@ impl Transition<'_> {
         }
         // A response pays for updating one deduplication record. A disconnected request's record
         // costs as much, because each update may copy a shard for a snapshot.
-        if self.state.level() >= LEVEL_2 {
+        if self.state.cluster_version() >= CLUSTER_VERSION_2 {
             for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
                 self.budget = self.budget.saturating_sub(ANSWER_COST);
             }

@@ -66,7 +66,7 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
     Ok(NodeInfo {
         http: line.word(3)?.to_owned(),
         peer: line.word(4)?.to_owned(),
-        level: u8::try_from(line.option("level", 1)?).unwrap(),
+        cluster_version: u8::try_from(line.option("level", 1)?).unwrap(),
         ..NodeInfo::default()
     })
 }
@@ -101,7 +101,7 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
         peer: format!("{word}:2"),
     };
     Ok(Initialize {
-        level: u8::try_from(line.option("level", 2)?).unwrap(),
+        cluster_version: u8::try_from(line.option("level", 2)?).unwrap(),
         global_prefix: line.word(1)?.to_owned(),
         members: (1..).zip(line.words[2..].iter().map(member)).collect(),
         first_token: line.option("first", 1)?,
@@ -225,7 +225,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             replaces: line.given("replaces")?,
         }),
         "remove" => Action::RemoveMember(line.number(1)?),
-        "level" => Action::RaiseLevel(u8::try_from(line.number(1)?).unwrap()),
+        "level" => Action::RaiseClusterVersion(u8::try_from(line.number(1)?).unwrap()),
         "create-licence" => Action::CreateLicence(CreateLicence {
             name: LicenceName::new(line.word(1)?).map_err(|e| e.to_string())?,
             identity: IdentityId::new(line.word(2)?).map_err(|e| e.to_string())?,

@@ -48,11 +48,11 @@ fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
 }
 
 /// Returns the cluster version of an action or a record. Other values have none of their own.
-fn level(line: &str) -> Option<u8> {
+fn cluster_version(line: &str) -> Option<u8> {
     let hex = line.split(' ').nth(1).unwrap();
     match line.split(':').next().unwrap() {
-        "Action" => Some(read::<Action>(hex).unwrap().level()),
-        "Record" => Some(read::<Record>(hex).unwrap().level()),
+        "Action" => Some(read::<Action>(hex).unwrap().cluster_version()),
+        "Record" => Some(read::<Record>(hex).unwrap().cluster_version()),
         _ => None,
     }
 }
@@ -101,7 +101,7 @@ impl Samples {
         }
         for (kind, line) in self.0 {
             assert!(
-                level(&line).is_none_or(|level| level > RELEASED),
+                cluster_version(&line).is_none_or(|cluster_version| cluster_version > RELEASED),
                 "{kind} is new, and needs a cluster version above {RELEASED}"
             );
             assert!(

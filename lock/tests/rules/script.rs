@@ -188,7 +188,7 @@ impl Script {
             "upgrade" => {
                 self.run("level 2")?;
                 self.log_index -= 1;
-                format!("cluster version {}", self.table.level())
+                format!("cluster version {}", self.table.cluster_version())
             }
             "reservation" => format!("{:?}", self.table.reservation(&line.resource(1)?)),
             "sessions" => sessions_text(&self.table, line)?,
@@ -285,7 +285,11 @@ fn stored_text(table: &LockTable) -> String {
             }
             _ => return None,
         };
-        Some(format!("{name} {}/{}", key.level(), record.level()))
+        Some(format!(
+            "{name} {}/{}",
+            key.cluster_version(),
+            record.cluster_version()
+        ))
     });
     let mut lines: Vec<_> = lines.collect();
     lines.sort();
@@ -417,8 +421,11 @@ fn cluster_text(table: &LockTable) -> String {
         )
     };
     let members: String = table.members().map(member).collect();
-    let level = table.level();
-    format!("prefix {:?} level {level}{members}", table.global_prefix())
+    let cluster_version = table.cluster_version();
+    format!(
+        "prefix {:?} level {cluster_version}{members}",
+        table.global_prefix()
+    )
 }
 
 /// Applies the option `names=a,b` of a restore.

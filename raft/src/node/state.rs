@@ -144,10 +144,10 @@ impl NodeState {
     /// # Errors
     /// [`NodeError::NotUpgraded`] if it is lower. While this node replays the log, the upgrade may
     /// be in a later entry, so the error is [`NodeError::NoLeader`], which clients retry.
-    pub(crate) fn require_level(&self, needed: u8) -> Result<(), NodeError> {
+    pub(crate) fn require_cluster_version(&self, needed: u8) -> Result<(), NodeError> {
         // Read first: the replay may finish after the table is read.
         let has_replayed = self.has_replayed.load(Ordering::Acquire);
-        if self.table.read(LockTable::level) >= needed {
+        if self.table.read(LockTable::cluster_version) >= needed {
             Ok(())
         } else if has_replayed {
             Err(NodeError::NotUpgraded)

@@ -12,7 +12,7 @@ use evermind_storage::testing::MemoryTables;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::DiskHistory;
 
@@ -51,7 +51,7 @@ pub(super) fn identity() -> Identity {
         node: 1,
         history: DiskHistory::default(),
         info: NodeInfo {
-            level: LEVEL_MAX,
+            cluster_version: CLUSTER_VERSION_MAX,
             ..NodeInfo::default()
         },
         secret: None,

@@ -85,8 +85,9 @@ pub fn word(body: &[u8]) -> bool {
         };
         let is_member = theirs.cluster.is_some()
             && theirs.node != theirs.to
-            && version_byte(theirs.info.level) >= theirs.level;
-        let is_development = supported_version(theirs.level) == Err(Unsupported::Development);
+            && version_byte(theirs.info.cluster_version) >= theirs.cluster_version;
+        let is_development =
+            supported_version(theirs.cluster_version) == Err(Unsupported::Development);
         assert_eq!(
             ours.check(&theirs).is_ok(),
             !is_development && (is_member || theirs.purpose == Purpose::Enrol)
@@ -276,7 +277,7 @@ pub fn samples() -> Vec<Vec<u8>> {
             http: "http://a:1".into(),
             ..NodeInfo::default()
         },
-        level: 1,
+        cluster_version: 1,
         purpose: Purpose::Control,
         secret: true,
         nonce: [9; 32],

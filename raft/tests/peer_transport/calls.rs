@@ -91,7 +91,7 @@ async fn a_peer_with_a_new_address_is_found() {
 async fn leader_priority_is_sent_only_to_peers_that_support_version_2() {
     let book = AddressBook::default();
     let mut older = identity(2);
-    older.info.level = 1;
+    older.info.cluster_version = 1;
     let older = TestNode::start(older, &book).await;
     let newer = TestNode::start(identity(3), &book).await;
     let one = TestNode::start(identity(1), &book).await;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Action, Command, LicenceId, NodeId, OpId, Operation};
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_raft::peer::{
     AddressBook, Admission, AppendReplies, AppendRequests, Contact, ForwardReply, HandlerError,
@@ -284,7 +284,7 @@ pub(crate) fn identity(node: NodeId) -> Identity {
         },
         info: NodeInfo {
             http: format!("http://node{node}:1"),
-            level: LEVEL_MAX,
+            cluster_version: CLUSTER_VERSION_MAX,
             ..NodeInfo::default()
         },
         secret: Some(Secret::new(*b"the cluster's secret")),

@@ -38,7 +38,8 @@ impl Summary {
         let covers = header.state.last_applied;
         let (term, index) = covers.map_or((0, 0), |last| (last.term, last.index));
         let (cluster, made) = (HEXLOWER.encode(&header.cluster), date(header.wall_ms));
-        let (version, level, members) = (&header.version, header.level, header.members);
+        let (version, cluster_version, members) =
+            (&header.version, header.cluster_version, header.members);
         Self {
             json: json!({
                 "file": path.display().to_string(),
@@ -46,7 +47,7 @@ impl Summary {
                 "made": made,
                 "cluster": cluster,
                 "version": version,
-                "level": level,
+                "level": cluster_version,
                 "term": term,
                 "logIndex": index,
                 "members": members,
@@ -54,7 +55,7 @@ impl Summary {
             text: format!(
                 "file                {} ({bytes} bytes)\n\
                  created             {made}, by version {version}\n\
-                 cluster             {cluster} (cluster version {level}, {})\n\
+                 cluster             {cluster} (cluster version {cluster_version}, {})\n\
                  log                 up to index {index}, term {term}\n",
                 path.display(),
                 plural::count(members, "node"),

@@ -133,8 +133,8 @@ impl Operator<'_> {
             }
             Command::TransferLeader { node, .. } => self.transfer(node.as_deref()).await?,
             Command::Upgrade { force, .. } => {
-                let level = upgrade::run(&self.client, &self.observer, *force).await?;
-                format!("the cluster version is {level}")
+                let cluster_version = upgrade::run(&self.client, &self.observer, *force).await?;
+                format!("the cluster version is {cluster_version}")
             }
             Command::Wait { timeout, .. } => {
                 wait(&self.observer, *timeout, Goal::AllUp).await?;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use evermind_client::{ClusterInfo, MemberInfo};
 
 /// Formats the cluster version, with upgrade instructions if a member supports a higher version.
-pub(super) fn level(cluster: &ClusterInfo) -> String {
-    let level = cluster.level;
+pub(super) fn cluster_version(cluster: &ClusterInfo) -> String {
+    let cluster_version = cluster.level;
     let highest = cluster.members.iter().map(|member| member.level).max();
-    let Some(highest) = highest.filter(|highest| *highest > level) else {
-        return format!("cluster version {level}");
+    let Some(highest) = highest.filter(|highest| *highest > cluster_version) else {
+        return format!("cluster version {cluster_version}");
     };
     let older = cluster
         .members
@@ -18,11 +18,11 @@ pub(super) fn level(cluster: &ClusterInfo) -> String {
     let older: Vec<_> = older.map(MemberInfo::label).collect();
     if older.is_empty() {
         return format!(
-            "cluster version {level}; `evermind cluster upgrade` raises it to {highest}"
+            "cluster version {cluster_version}; `evermind cluster upgrade` raises it to {highest}"
         );
     }
     format!(
-        "cluster version {level}; to raise it to {highest}, first upgrade or remove {}",
+        "cluster version {cluster_version}; to raise it to {highest}, first upgrade or remove {}",
         older.join(" and ")
     )
 }
@@ -48,17 +48,17 @@ pub(crate) fn timings<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Optio
 mod tests {
     use super::*;
 
-    fn node(id: u64, timing: &str, levels: [u8; 2]) -> ClusterInfo {
-        let member = |(id, level)| MemberInfo {
+    fn node(id: u64, timing: &str, cluster_versions: [u8; 2]) -> ClusterInfo {
+        let member = |(id, cluster_version)| MemberInfo {
             id,
-            level,
+            level: cluster_version,
             ..MemberInfo::default()
         };
         ClusterInfo {
             id,
             timing: timing.to_owned(),
             level: 1,
-            members: (1..).zip(levels).map(member).collect(),
+            members: (1..).zip(cluster_versions).map(member).collect(),
             ..ClusterInfo::default()
         }
     }
@@ -70,9 +70,9 @@ mod tests {
             node(2, "lan", [2, 1]),
             node(3, "wan", [2, 2]),
         ];
-        assert_eq!(level(&nodes[0]), "cluster version 1");
-        assert!(level(&nodes[1]).ends_with("remove node 2"));
-        assert!(level(&nodes[2]).ends_with("raises it to 2"));
+        assert_eq!(cluster_version(&nodes[0]), "cluster version 1");
+        assert!(cluster_version(&nodes[1]).ends_with("remove node 2"));
+        assert!(cluster_version(&nodes[2]).ends_with("raises it to 2"));
         assert_eq!(timings(nodes[..2].iter()), None);
         assert!(
             timings(nodes.iter())

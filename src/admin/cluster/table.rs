@@ -57,16 +57,21 @@ pub(super) fn render(views: &[View]) -> String {
         None => "unknown: the leader did not respond".to_owned(),
     };
     // Version 0.1.0 reports neither an id, nor the cluster versions that the members support.
-    let knows_levels = |info: &ClusterInfo| info.members.iter().any(|member| member.level > 0);
-    let newest = views::known(views).max_by_key(|info| (knows_levels(info), info.applied_index));
+    let has_cluster_versions =
+        |info: &ClusterInfo| info.members.iter().any(|member| member.level > 0);
+    let newest =
+        views::known(views).max_by_key(|info| (has_cluster_versions(info), info.applied_index));
     let newest = newest.unwrap_or(cluster);
     let id = match newest.cluster_id.as_str() {
         "" => String::new(),
         id => format!("cluster {id}, "),
     };
-    let (table, level) = (table::render(&HEADER, &rows), mixture::level(newest));
+    let (table, cluster_version) = (
+        table::render(&HEADER, &rows),
+        mixture::cluster_version(newest),
+    );
     let id = evermind_process::escape::line(&id);
-    format!("{table}\n{health}\n{id}{level}\n")
+    format!("{table}\n{health}\n{id}{cluster_version}\n")
 }
 
 fn health(cluster: &ClusterInfo, quorum: &Quorum, are_all_up: bool) -> String {

@@ -116,9 +116,8 @@ impl Goal<'_> {
                     newest(name).and_then(|member| lacks(member.id, &WantedRole::Leaving));
                 Some(leaving.unwrap_or_else(|| format!("{name} is still admitted")))
             }
-            Self::Upgraded(level) => {
-                (info.level < level).then(|| format!("the cluster version is still {}", info.level))
-            }
+            Self::Upgraded(cluster_version) => (info.level < cluster_version)
+                .then(|| format!("the cluster version is still {}", info.level)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Encoded records of the lock table. Checkpoints and snapshots use the same encoding, so their
 //! digests are comparable.
 
-use evermind_lock::level::LEVEL_MIN;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::record::{Record, RecordKey};
 use serde::Serialize;
 use twox_hash::XxHash3_128;
@@ -10,7 +10,7 @@ use crate::codec::{self, CodecError, Unsupported};
 
 /// The encoding of [`RecordKey::Meta`]. That record is stored with the table's cluster version, so
 /// it shows whether this binary can read the whole table.
-pub(super) const META_RECORD_KEY: &[u8] = &[LEVEL_MIN, 0];
+pub(super) const META_RECORD_KEY: &[u8] = &[CLUSTER_VERSION_MIN, 0];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawRecord {
@@ -28,14 +28,15 @@ impl RawRecord {
 }
 
 pub(super) fn encode_key(key: &RecordKey) -> Vec<u8> {
-    encode_at(key.level(), key)
+    encode_at(key.cluster_version(), key)
 }
 
 pub(super) fn encode_record(record: &Record) -> Vec<u8> {
-    let mut bytes = encode_at(record.level(), record);
+    let mut bytes = encode_at(record.cluster_version(), record);
     if matches!(record, Record::Meta(_)) {
-        let level = cluster_version(&bytes).expect("a meta record contains the cluster version");
-        bytes[0] = codec::version_byte(level.max(LEVEL_MIN));
+        let cluster_version =
+            cluster_version(&bytes).expect("a meta record contains the cluster version");
+        bytes[0] = codec::version_byte(cluster_version.max(CLUSTER_VERSION_MIN));
     }
     bytes
 }
@@ -47,7 +48,9 @@ pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
         return Ok(());
     };
     // Development builds stored the record as version 1 at every cluster version.
-    if codec::supported_version(*byte)? == LEVEL_MIN && cluster_version(meta) > Some(LEVEL_MIN) {
+    if codec::supported_version(*byte)? == CLUSTER_VERSION_MIN
+        && cluster_version(meta) > Some(CLUSTER_VERSION_MIN)
+    {
         return Err(Unsupported::Development);
     }
     Ok(())
@@ -58,12 +61,14 @@ pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
 fn cluster_version(meta: &[u8]) -> Option<u8> {
     type Start = (u8, u32, [u64; 10], u8);
     let decoded = bincode::decode_from_slice::<Start, _>(meta, bincode::config::standard());
-    decoded.ok().map(|((.., level), _)| level)
+    decoded
+        .ok()
+        .map(|((.., cluster_version), _)| cluster_version)
 }
 
-fn encode_at(level: u8, value: &impl Serialize) -> Vec<u8> {
+fn encode_at(cluster_version: u8, value: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
-    codec::encode_at(level, value, &mut out);
+    codec::encode_at(cluster_version, value, &mut out);
     out
 }
 

@@ -147,7 +147,7 @@ pub struct MetaRecord {
     /// The next licence id.
     pub next_licence: u64,
     /// The cluster version, which determines the entry formats that the log may contain.
-    pub level: u8,
+    pub cluster_version: u8,
     /// The id of the next node to join; 0 before the cluster is bootstrapped.
     pub next_node: u64,
     /// The prefix that is displayed before each resource name.

@@ -171,7 +171,7 @@ pub struct Model {
     /// The id of the next node to join; 0 before the cluster is bootstrapped.
     next_node: NodeId,
     /// The cluster version, which determines the entry formats that the log may contain.
-    level: u8,
+    cluster_version: u8,
     /// For each day of cluster time, the most that was left on a lease when it was granted or extended.
     leases_by_day: BTreeMap<u64, u64>,
     /// The time at which each lock with waiters became free.
@@ -188,7 +188,7 @@ impl Model {
     /// An empty table at cluster time 0.
     pub fn new() -> Self {
         Self {
-            level: 1,
+            cluster_version: 1,
             ..Self::default()
         }
     }
@@ -313,7 +313,9 @@ impl Model {
             }
             (Action::RewindDate(wall_ms), _) => self.rewind_date(wall_ms),
             (Action::LogOut(group, login), _) => self.log_out(group, login),
-            (Action::RaiseLevel(level), _) => self.raise_level(level),
+            (Action::RaiseClusterVersion(cluster_version), _) => {
+                self.raise_cluster_version(cluster_version)
+            }
             (Action::AddApiKey { hash, identity }, _) => self.add_configured_key(hash, identity),
             (Action::CreateLicence(create), _) => self.create_licence(create),
             (Action::RevokeLicence(licence), _) => self.revoke(licence),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use serde_json::json;
 
 use crate::harness::cluster::NODES;
@@ -17,7 +17,7 @@ fn every_node_of_a_new_cluster_refuses_a_cookie_after_its_logout_and_a_restart()
     let _trust = tls::trust(cluster.addresses(), &cluster.succeeds("context ca").stdout);
     assert_eq!(
         cluster.status(cluster.leader()).unwrap()["level"],
-        LEVEL_MAX
+        CLUSTER_VERSION_MAX
     );
     let send = |id, request: Request| {
         cluster

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::Action;
-use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::names::IdentityId;
 use evermind_lock::table::LockTable;
 use evermind_protocol::FirstKeyRequest;
@@ -81,12 +81,12 @@ pub(crate) async fn first_key<B: Backend>(
         let identity = IdentityId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
         let read = |table: &LockTable| {
             let is_known = table.api_key(&hash).is_some() || table.is_refused(&hash, &identity);
-            (is_known, table.level())
+            (is_known, table.cluster_version())
         };
         match respond::read_table(&state, Consistency::Linearizable, read).await? {
             (true, _) => Ok(respond::no_content()),
             // A leader of version 0.1.0 accepts this action only from itself.
-            (false, LEVEL_MIN) => Err(NodeError::NotUpgraded.into()),
+            (false, CLUSTER_VERSION_MIN) => Err(NodeError::NotUpgraded.into()),
             (false, _) => {
                 let action = Action::AddApiKey { hash, identity };
                 audit::change(&state, (operator, sender), action).await

@@ -138,7 +138,9 @@ impl Fake {
 
 fn describe(action: &Action) -> Option<String> {
     Some(match action {
-        Action::Acquire(_) | Action::Extend(_) | Action::Release(_) if action.level() == 1 => {
+        Action::Acquire(_) | Action::Extend(_) | Action::Release(_)
+            if action.cluster_version() == 1 =>
+        {
             return None;
         }
         Action::CreateLicence(CreateLicence {

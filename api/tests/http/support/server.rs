@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, serve};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::Action;
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -44,7 +44,9 @@ impl Server {
     pub(crate) async fn upgraded() -> Self {
         let server = Self::start(Answer::Apply).await;
         assert_eq!(
-            server.fake.apply(Action::RaiseLevel(LEVEL_MAX)),
+            server
+                .fake
+                .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)),
             Outcome::Done
         );
         server

@@ -32,7 +32,7 @@ async fn responses_have_the_first_token_as_soon_as_the_node_has_applied_it() {
             assert_eq!(reply.header("evermind-cluster"), Some(expected), "{path}");
         }
         server.fake.apply(Action::Initialize(Initialize {
-            level: 2,
+            cluster_version: 2,
             global_prefix: "Evermind".into(),
             members: BTreeMap::new(),
             first_token: 7_000,

@@ -3,8 +3,8 @@
 use std::num::NonZeroU32;
 
 use evermind_api::Limits;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::Action;
-use evermind_lock::level::LEVEL_MAX;
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::ACME;
@@ -138,7 +138,9 @@ async fn both_forms_have_the_same_rate_limits() {
     };
     for (limits, skipped, subject) in [(of_changes, 2, "forced changes"), (any, 0, "excluding")] {
         let server = Server::with(Answer::Apply, limits).await;
-        server.fake.apply(Action::RaiseLevel(LEVEL_MAX));
+        server
+            .fake
+            .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
         let forcer = server.acme_key(None).await;
         server.fake.answer(Answer::Grant);
         for (method, paths) in &requests(&forcer, "k")[skipped..] {

@@ -1,9 +1,9 @@
 //! Creation and deletion of API keys.
 
 use super::Accounts;
+use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
-use crate::level::{ClusterVersion, LEVEL_2};
 use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
 use crate::names::IdentityId;
@@ -46,13 +46,14 @@ impl Accounts {
         licence: &KeyHash,
         hash: KeyHash,
         terms: Option<KeyTerms>,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
         wall_ms: u64,
     ) -> Result<KeyId, Refusal> {
         let licence = self.active_by_key(licence, wall_ms)?;
         let own = self.index.keys_of.get(&licence).map_or(0, Vec::len);
         let has_share = has_room(own, self.api_keys.len(), 1, API_KEYS_MAX);
-        if level >= LEVEL_2 && !has_share && self.api_keys.get(&hash).is_none() {
+        if cluster_version >= CLUSTER_VERSION_2 && !has_share && self.api_keys.get(&hash).is_none()
+        {
             return Err(Refusal::LimitReached(Limit::ApiKeys));
         }
         if terms

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Cluster;
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::NodeId;
-use crate::level::LEVEL_2;
 use crate::limits::MEMBERS_MAX;
 use crate::member::{InitialMember, JoinMember, Member, Role};
 use crate::names::NodeName;
@@ -17,10 +17,14 @@ impl Cluster {
         global_prefix: String,
         members: BTreeMap<NodeId, InitialMember>,
         first_token: u64,
-        level: u8,
+        cluster_version: u8,
     ) {
         self.bootstrap(global_prefix, members.keys().copied().collect());
-        self.settings.level = self.settings.level.max(level).max(LEVEL_2);
+        self.settings.cluster_version = self
+            .settings
+            .cluster_version
+            .max(cluster_version)
+            .max(CLUSTER_VERSION_2);
         self.roster_mut().first_token = first_token;
         for (node, InitialMember { name, peer }) in members {
             let Some(mut member) = self.members.get(&node).cloned() else {

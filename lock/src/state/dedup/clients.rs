@@ -159,7 +159,7 @@ impl Clients {
         operation: &ClientOperation,
         fingerprint: [u8; 16],
         is_capped: bool,
-        level: u8,
+        cluster_version: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         let client = ClientKey {
@@ -173,11 +173,12 @@ impl Clients {
             if is_capped && operation.opened_ms.is_some() {
                 return Err(Refusal::LimitReached(Limit::RequestRecords));
             }
-            self.open(&client, operation.opened_ms, level, now_ms)?;
+            self.open(&client, operation.opened_ms, cluster_version, now_ms)?;
         }
         // 2. Look among its operations.
         let operations = &self.index.operations;
-        let is_full = operations.is_used_up(identity, CLIENT_OPERATIONS_IN_ALL_MAX, level);
+        let is_full =
+            operations.is_used_up(identity, CLIENT_OPERATIONS_IN_ALL_MAX, cluster_version);
         let found = self.change(&client, |record| {
             record.look_up(operation, fingerprint, is_full, now_ms)
         });
@@ -209,7 +210,7 @@ impl Clients {
         &mut self,
         client: &ClientKey,
         opened_ms: Option<u64>,
-        level: u8,
+        cluster_version: u8,
         now_ms: u64,
     ) -> Result<(), Refusal> {
         let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
@@ -220,7 +221,7 @@ impl Clients {
         self.remove(client);
         let (clients, identity) = (&self.index.clients, &client.identity);
         if clients.own(identity) >= CLIENTS_PER_IDENTITY_MAX
-            || clients.is_used_up(identity, CLIENTS_MAX, level)
+            || clients.is_used_up(identity, CLIENTS_MAX, cluster_version)
         {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
@@ -350,8 +351,8 @@ impl Clients {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
+    use crate::cluster_version::CLUSTER_VERSION_2;
     use crate::ids::ClientId;
-    use crate::level::LEVEL_2;
 
     const REFUSED: Result<(), Refusal> = Err(Refusal::LimitReached(Limit::Clients));
 
@@ -366,7 +367,7 @@ mod tests {
             identity: IdentityId::new(tenant).unwrap(),
             client: ClientId([1; 16]),
         };
-        clients.open(&client, Some(0), LEVEL_2, 0)
+        clients.open(&client, Some(0), CLUSTER_VERSION_2, 0)
     }
 
     #[test]

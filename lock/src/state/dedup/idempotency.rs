@@ -6,9 +6,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestState, SlotAt};
+use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
-use crate::level::LEVEL_2;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
 use crate::names::{IdentityId, Key};
 use crate::outcome::{Limit, Refusal};
@@ -88,11 +88,18 @@ impl IdempotencyRecords {
     /// Returns the id of the deduplication record for an idempotency key. The id normally contains
     /// a digest of the key. It contains the key's text instead if `prefix` is `None`, and either
     /// the cluster version is 1 or a record is already stored under that text.
-    pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>, level: u8) -> DedupId {
+    pub(super) fn id_of(
+        &self,
+        id: IdempotencyId,
+        prefix: Option<&Key>,
+        cluster_version: u8,
+    ) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.
         let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
-        if prefix.is_none() && (level < LEVEL_2 || self.index.texts > 0 && has_text()) {
+        if prefix.is_none()
+            && (cluster_version < CLUSTER_VERSION_2 || self.index.texts > 0 && has_text())
+        {
             return DedupId::Text(id);
         }
         DedupId::Digest(DigestId {
@@ -111,7 +118,7 @@ impl IdempotencyRecords {
         id: DedupId,
         fingerprint: [u8; 16],
         is_capped: bool,
-        level: u8,
+        cluster_version: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         // An expired record does not count, even if no entry has removed it yet.
@@ -125,7 +132,12 @@ impl IdempotencyRecords {
                 Found::Answered(answer) => return Ok(Lookup::Answered(answer)),
                 Found::Paid(attempts) => attempts,
             },
-            None if (self.index.shares).is_used_up(id.identity(), IDEMPOTENCY_KEYS_MAX, level) => {
+            None if (self.index.shares).is_used_up(
+                id.identity(),
+                IDEMPOTENCY_KEYS_MAX,
+                cluster_version,
+            ) =>
+            {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
             None if is_capped => return Err(Refusal::LimitReached(Limit::RequestRecords)),
@@ -257,7 +269,9 @@ mod tests {
             identity: IdentityId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
         });
-        records.look_up(id, [0; 16], false, LEVEL_2, 0).err()
+        records
+            .look_up(id, [0; 16], false, CLUSTER_VERSION_2, 0)
+            .err()
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Locks;
 use super::lock::Lock;
 use crate::claim::{Claim, LockMode};
-use crate::level::{ClusterVersion, LEVEL_2};
+use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::limits::{
     CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX,
     LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
@@ -83,7 +83,7 @@ impl Locks {
         &self,
         resource: &Resource,
         key_count: u32,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         // Leases that are about to be granted count already, and expired ones until they are
         // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
@@ -95,7 +95,9 @@ impl Locks {
             Some(Limit::Locks)
         } else if own + new > LOCKS_PER_IDENTITY_MAX {
             Some(Limit::LocksPerIdentity)
-        } else if level >= LEVEL_2 && !has_room(own, total, key_count as usize, LOCKS_MAX) {
+        } else if cluster_version >= CLUSTER_VERSION_2
+            && !has_room(own, total, key_count as usize, LOCKS_MAX)
+        {
             Some(Limit::Locks)
         } else {
             None
@@ -106,15 +108,15 @@ impl Locks {
         &self,
         resource: &Resource,
         claim: &Claim,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         let each_bytes = if claim.has_options() {
             HOLDING_BYTES
         } else {
             LEASE_BYTES + text_bytes(HOLDER_BYTES_MAX)
         };
-        self.lease_limit(resource, claim.keys.count(), level)
-            .or_else(|| self.byte_limit(resource, claim, each_bytes, level))
+        self.lease_limit(resource, claim.keys.count(), cluster_version)
+            .or_else(|| self.byte_limit(resource, claim, each_bytes, cluster_version))
     }
 
     /// Returns the limit that one more waiter would exceed, if any. `waiting` is the queue length.
@@ -123,23 +125,25 @@ impl Locks {
         resource: &Resource,
         waiting: usize,
         claim: &Claim,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         let key_count = claim.keys.count();
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
         let new = key_count as usize;
         if (claim.mode != LockMode::Exclusive || key_count > 1)
-            && let Some(limit) = self.lease_limit(resource, key_count, level)
+            && let Some(limit) = self.lease_limit(resource, key_count, cluster_version)
         {
             Some(limit)
         } else if waiting >= WAITERS_PER_RESOURCE_MAX {
             Some(Limit::WaitersPerResource)
         } else if own.waiters + new > WAITERS_PER_IDENTITY_MAX {
             Some(Limit::WaitersPerIdentity)
-        } else if level >= LEVEL_2 && !has_room(own.waiters, total.waiters, new, WAITERS_MAX) {
+        } else if cluster_version >= CLUSTER_VERSION_2
+            && !has_room(own.waiters, total.waiters, new, WAITERS_MAX)
+        {
             Some(Limit::Waiters)
         } else {
-            self.byte_limit(resource, claim, WAITER_BYTES, level)
+            self.byte_limit(resource, claim, WAITER_BYTES, cluster_version)
         }
     }
 
@@ -151,14 +155,16 @@ impl Locks {
         resource: &Resource,
         claim: &Claim,
         each_bytes: usize,
-        level: ClusterVersion,
+        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         let keys = claim.keys.as_slice().iter();
         let new: usize = keys
             .map(|key| each_bytes + text_bytes(key.as_str().len()))
             .sum();
         // The second test saves the lookup while the pool is at most half full.
-        if level < LEVEL_2 || self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 {
+        if cluster_version < CLUSTER_VERSION_2
+            || self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2
+        {
             return None;
         }
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
@@ -191,7 +197,7 @@ mod tests {
     fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
         let (identity, key) = (IdentityId::new(tenant).unwrap(), Key::new("k").unwrap());
         let claim = Claim::exclusive(key.clone(), 1_000);
-        locks.grant_limit(&Resource { identity, key }, &claim, LEVEL_2)
+        locks.grant_limit(&Resource { identity, key }, &claim, CLUSTER_VERSION_2)
     }
 
     #[test]

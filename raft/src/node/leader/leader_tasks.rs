@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Member;
 use evermind_lock::names::IdentityId;
 use evermind_lock::table::LockTable;
@@ -52,14 +52,16 @@ pub(crate) struct Bootstrap {
 fn common_cluster_version(table: &LockTable, actions: &[Action]) -> Option<u8> {
     let known = |member: &Member| {
         let reported = actions.iter().find_map(|action| match action {
-            Action::RecordMember(report) if report.node == member.node => Some(report.info.level),
+            Action::RecordMember(report) if report.node == member.node => {
+                Some(report.info.cluster_version)
+            }
             _ => None,
         });
-        reported.or(member.disk.map(|_| member.info.level))
+        reported.or(member.disk.map(|_| member.info.cluster_version))
     };
-    let levels: Option<Vec<u8>> = table.members().map(known).collect();
+    let cluster_versions: Option<Vec<u8>> = table.members().map(known).collect();
     // There is no member before the bootstrap.
-    levels?.into_iter().min()
+    cluster_versions?.into_iter().min()
 }
 
 pub(crate) struct LeaderTasks {
@@ -234,9 +236,10 @@ impl LeaderTasks {
             let (name, peer) = (member.name.clone(), member.peer.clone());
             (member.node, InitialMember { name, peer })
         });
-        let older = self.state.peers.older_than(LEVEL_MAX);
+        let older = self.state.peers.older_than(CLUSTER_VERSION_MAX);
         let action = Action::Initialize(Initialize {
-            level: older.map_or(LEVEL_MAX, |(_, level)| level),
+            cluster_version: older
+                .map_or(CLUSTER_VERSION_MAX, |(_, cluster_version)| cluster_version),
             global_prefix: plan.global_prefix.clone(),
             members: members.collect(),
             first_token: plan.first_token,
@@ -293,11 +296,11 @@ impl LeaderTasks {
             }
             // A new cluster has never run an older binary, so its version is raised automatically.
             if self.is_new.load(Ordering::Relaxed)
-                && let Some(level) = common_cluster_version(table, &actions)
+                && let Some(cluster_version) = common_cluster_version(table, &actions)
             {
                 self.is_new.store(false, Ordering::Relaxed);
-                if level > table.level() {
-                    actions.push(Action::RaiseLevel(level));
+                if cluster_version > table.cluster_version() {
+                    actions.push(Action::RaiseClusterVersion(cluster_version));
                 }
             }
             actions

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::node::membership::enrolment::waiting::Waiting;
 use crate::node::time::clock::{Clocks, SystemClocks};
 use crate::peer::{Connect, JoinToken, Listen, PeerConfig, Secret, Tcp, Wrap};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{KeyHash, NodeId};
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::Role;
 use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
@@ -286,7 +286,9 @@ pub enum StartError {
     #[error("cannot restore the backup")]
     Restore(#[from] RestoreError),
     /// This binary does not support the cluster version.
-    #[error("the cluster version is {0}, but this binary supports versions up to {LEVEL_MAX}")]
+    #[error(
+        "the cluster version is {0}, but this binary supports versions up to {CLUSTER_VERSION_MAX}"
+    )]
     TooOld(u8),
     /// The data directory cannot be used.
     #[error(transparent)]

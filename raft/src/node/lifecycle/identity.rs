@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::NodeName;
 use evermind_lock::table::Frozen;
@@ -36,7 +36,7 @@ impl SeedClient {
             node: 0,
             history: DiskHistory::default(),
             info: NodeInfo {
-                level: LEVEL_MAX,
+                cluster_version: CLUSTER_VERSION_MAX,
                 ..NodeInfo::default()
             },
             secret,
@@ -160,7 +160,7 @@ pub(super) fn info(config: &NodeConfig) -> NodeInfo {
         peer: config.advertise_peer.clone(),
         region: config.region.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        level: LEVEL_MAX,
+        cluster_version: CLUSTER_VERSION_MAX,
     }
 }
 

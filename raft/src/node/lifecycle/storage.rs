@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::Event;
 use evermind_storage::data_dir::{DataDir, DirLock, Mark, SET_ASIDE_DIR};
@@ -115,11 +115,11 @@ impl Storage {
             observer: Arc::clone(&observer) as Arc<dyn Observer>,
             apply_budget: environment.apply_budget,
         })?;
-        let (level, members) = state_machine
+        let (cluster_version, members) = state_machine
             .handle()
-            .read(|table| (table.level(), table.members().count()));
-        if level > LEVEL_MAX {
-            return Err(StartError::TooOld(level));
+            .read(|table| (table.cluster_version(), table.members().count()));
+        if cluster_version > CLUSTER_VERSION_MAX {
+            return Err(StartError::TooOld(cluster_version));
         }
         // With other initial members, the node would check with them before bootstrapping.
         if config.bootstraps && config.initial_cluster.len() == 1 && members > 1 {

@@ -93,8 +93,8 @@ impl Admission for PeerAdmission {
         }
     }
 
-    fn level(&self) -> u8 {
-        self.state.table.read(LockTable::level)
+    fn cluster_version(&self) -> u8 {
+        self.state.table.read(LockTable::cluster_version)
     }
 
     fn on_contact(&self, contact: &Contact) {

@@ -153,9 +153,12 @@ impl Leader<'_> {
             if view.is_settled() {
                 stalled_since = None;
                 let watches_voters = self.terms.replace_dead_after.is_some() && view.has_spare();
-                let watches_level =
+                let watches_cluster_version =
                     self.terms.auto_level_after.is_some() && view.next_cluster_version().is_some();
-                if !watches_voters && !watches_level && self.preferred(&view.voters).is_none() {
+                if !watches_voters
+                    && !watches_cluster_version
+                    && self.preferred(&view.voters).is_none()
+                {
                     // An idle cluster sleeps.
                     progress = Progress::default();
                     tokio::select! {
@@ -203,14 +206,17 @@ impl Leader<'_> {
 
     async fn raise_cluster_version(&self, view: &View, probation: &mut Probation) {
         if let Some(time) = self.terms.auto_level_after
-            && let Some(level) = probation.passed(view, time, Instant::now())
-            && self.state.peers.older_than(level).is_none()
+            && let Some(cluster_version) = probation.passed(view, time, Instant::now())
+            && self.state.peers.older_than(cluster_version).is_none()
         {
             tracing::info!(
-                level,
+                cluster_version,
                 "all members support a newer cluster version; raising the cluster version"
             );
-            if let Err(why) = self.propose(Action::RaiseLevel(level)).await {
+            if let Err(why) = self
+                .propose(Action::RaiseClusterVersion(cluster_version))
+                .await
+            {
                 tracing::warn!(%why, "failed to raise the cluster version; retrying");
             }
         }
@@ -257,11 +263,11 @@ impl Leader<'_> {
             silence_max,
         );
         let membership = membership.membership();
-        let (members, busy, level) = self.state.table.read(|table| {
+        let (members, busy, cluster_version) = self.state.table.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
             let busy = members.keys().filter(|node| table.has_requests_of(**node));
             let busy = busy.copied().collect();
-            (members, busy, table.level())
+            (members, busy, table.cluster_version())
         });
         let with_me = |mut nodes: BTreeSet<NodeId>| {
             nodes.insert(me);
@@ -270,7 +276,7 @@ impl Leader<'_> {
         View {
             me,
             members,
-            level,
+            cluster_version,
             is_joint: membership.get_joint_config().len() > 1,
             voters: membership.voter_ids().collect(),
             nodes: membership.nodes().map(|(node, _)| *node).collect(),

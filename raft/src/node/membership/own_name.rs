@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_2;
 use evermind_lock::command::{Action, NodeId};
-use evermind_lock::level::LEVEL_2;
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_lock::table::LockTable;
@@ -20,7 +20,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) async fn run(state: Arc<NodeState>, endpoint: Arc<PeerEndpoint>, name: NodeName) {
     let node = state.id;
     let (mut applied, mut members) = (state.applied.subscribe(), state.members.subscribe());
-    while state.table.read(LockTable::level) < LEVEL_2 {
+    while state.table.read(LockTable::cluster_version) < CLUSTER_VERSION_2 {
         if applied.changed().await.is_err() {
             return;
         }

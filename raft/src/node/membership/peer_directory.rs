@@ -90,12 +90,14 @@ impl PeerDirectory {
             .map(|contact| contact.history.incarnation)
     }
 
-    /// Returns a peer that does not support cluster version `level`, and its highest version. Uses
+    /// Returns a peer that does not support `cluster_version`, and its highest version. Uses
     /// handshakes, which reveal a downgraded binary sooner than the replicated member list.
-    pub(crate) fn older_than(&self, level: u8) -> Option<(NodeId, u8)> {
+    pub(crate) fn older_than(&self, cluster_version: u8) -> Option<(NodeId, u8)> {
         let contacts = self.contacts.lock();
-        let mut levels = contacts.values().map(|peer| (peer.node, peer.info.level));
-        levels.find(|(_, known)| *known < level)
+        let mut cluster_versions = contacts
+            .values()
+            .map(|peer| (peer.node, peer.info.cluster_version));
+        cluster_versions.find(|(_, known)| *known < cluster_version)
     }
 
     /// Returns each peer's addresses, region, version and data directory id from its handshake, for

@@ -92,7 +92,7 @@ impl Node {
             ServerState::Follower | ServerState::Shutdown => Role::Follower,
         };
         let own = &self.inner.peers.endpoint().identity.info;
-        let (members, global_prefix, level, hold_off_ms) = state.table.read(|table| {
+        let (members, global_prefix, cluster_version, hold_off_ms) = state.table.read(|table| {
             let nodes = membership.membership().nodes().map(|(id, _)| *id);
             // A joining or leaving member may be missing from openraft's membership.
             let nodes: BTreeSet<_> = nodes.chain(table.members().map(|m| m.node)).collect();
@@ -113,7 +113,7 @@ impl Node {
                     voter: voters.contains(&id),
                     wanted: recorded.map(|member| member.role),
                     replaces: recorded.and_then(|member| member.replaces),
-                    level: info.level,
+                    cluster_version: info.cluster_version,
                     region: info.region,
                     version: info.version,
                     lag: followed.map(|followed| followed.lag),
@@ -126,7 +126,7 @@ impl Node {
             (
                 members,
                 global_prefix.to_owned(),
-                table.level(),
+                table.cluster_version(),
                 hold_off_ms,
             )
         });
@@ -156,7 +156,7 @@ impl Node {
                     .collect()
             }),
             global_prefix,
-            level,
+            cluster_version,
             joint: membership.membership().get_joint_config().len() > 1,
             timing: self.inner.timing,
             hold_off: Duration::from_millis(hold_off_ms),

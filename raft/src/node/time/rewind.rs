@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Action, Command};
-use evermind_lock::level::LEVEL_3;
 use evermind_lock::table::LockTable;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
@@ -48,7 +48,7 @@ async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) 
     if date_ms <= clock_ms.saturating_add(DATE_TOLERANCE_MS) {
         return;
     }
-    let hint = if state.table.read(LockTable::level) < LEVEL_3 {
+    let hint = if state.table.read(LockTable::cluster_version) < CLUSTER_VERSION_3 {
         "if the clock is correct, run `evermind cluster upgrade`, after which the date is set back"
     } else if clock_ms < built_ms() || !is_confirmed(state, raft, peers, clock_ms).await {
         "check the clocks; the date is set back once a majority of the voters agree with the leader"

@@ -75,7 +75,7 @@ impl Acquisition {
     ) -> Self {
         let mut refusal = None;
         if !acquire.claim.is_plain() {
-            match state.require_level(DETAILED) {
+            match state.require_cluster_version(DETAILED) {
                 Err(NodeError::NotUpgraded) if !acquire.claim.has_options() => {
                     acquire.claim.description = Description::default();
                 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{Action, Attachment, OpId};
-use evermind_lock::level::LEVEL_MIN;
 use evermind_lock::outcome::Decision;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -60,7 +60,7 @@ impl OperationHandle {
     /// All timeouts include the time spent waiting for `permit`.
     ///
     /// # Errors
-    /// The errors of [`NodeState::require_level`], [`NodeError::TooManyOperations`] and
+    /// The errors of [`NodeState::require_cluster_version`], [`NodeError::TooManyOperations`] and
     /// [`NodeError::Stopping`].
     pub(crate) fn submit(
         state: &Arc<NodeState>,
@@ -71,9 +71,9 @@ impl OperationHandle {
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
     ) -> Result<Self, NodeError> {
         evermind_lock::mutant!(TenthRefused, one in 10: return Err(NodeError::no_leader()));
-        let needed = action.level();
-        if needed > LEVEL_MIN {
-            state.require_level(needed)?;
+        let needed = action.cluster_version();
+        if needed > CLUSTER_VERSION_MIN {
+            state.require_cluster_version(needed)?;
         }
         let now = Instant::now();
         let waited = permit.waited;

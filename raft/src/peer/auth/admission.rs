@@ -1,7 +1,7 @@
 //! Admission control for peers.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MIN;
 use openraft::base::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -108,8 +108,8 @@ pub trait Admission: Send + Sync + 'static {
     /// addresses this node as a member of the peer's cluster.
     fn on_claimed(&self, _by: NodeId) {}
 
-    /// Returns the cluster version as seen by this node: see [`evermind_lock::level`].
-    fn level(&self) -> u8 {
-        LEVEL_MIN
+    /// Returns the cluster version as seen by this node: see [`evermind_lock::cluster_version`].
+    fn cluster_version(&self) -> u8 {
+        CLUSTER_VERSION_MIN
     }
 }

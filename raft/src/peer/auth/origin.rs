@@ -83,7 +83,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::Session(_)
         | Action::KeepSessions(_)
         | Action::ChangeMember(_)
-        | Action::RaiseLevel(_) => Ok(()),
+        | Action::RaiseClusterVersion(_) => Ok(()),
     }
 }
 

@@ -159,9 +159,9 @@ mod tests {
             5, // an append
             5, 0, 0, 0, 0, 0, 0, 0, // stream
             9, 0, 0, 0, // length of the head
-            1, 3, 1, 1, 1, 2, 9, 0, 1, // level, vote, previous, commit, count
+            1, 3, 1, 1, 1, 2, 9, 0, 1, // cluster version, vote, previous, commit, count
             4, 0, 0, 0, // length of the entry
-            1, 3, 10, 0, // level, term, index, blank
+            1, 3, 10, 0, // cluster version, term, index, blank
         ];
         assert_eq!(frames, [expected]);
     }

@@ -6,8 +6,8 @@
 //! version of openraft does not change the format.
 
 use bytes::{Buf, Bytes};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{Command, NodeId};
-use evermind_lock::level::LEVEL_MIN;
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
@@ -81,14 +81,14 @@ impl Kind {
     }
 
     pub(crate) fn with<T: Serialize>(self, value: &T) -> Vec<u8> {
-        self.with_at(LEVEL_MIN, value)
+        self.with_at(CLUSTER_VERSION_MIN, value)
     }
 
-    /// Builds a frame that contains `value`, encoded for cluster version `level`.
-    pub(crate) fn with_at<T: Serialize>(self, level: u8, value: &T) -> Vec<u8> {
+    /// Builds a frame that contains `value`, encoded for `cluster_version`.
+    pub(crate) fn with_at<T: Serialize>(self, cluster_version: u8, value: &T) -> Vec<u8> {
         frame(|out| {
             out.push(self as u8);
-            codec::encode_at(level, value, out);
+            codec::encode_at(cluster_version, value, out);
         })
     }
 }
@@ -127,10 +127,10 @@ pub(crate) const LEADER_PREFERENCE_VERSION: u8 = 2;
 
 impl Call {
     /// Returns the cluster version that a peer must support to understand this call.
-    pub(crate) fn level(&self) -> u8 {
+    pub(crate) fn cluster_version(&self) -> u8 {
         match self {
             Call::LeaderPreference(_) => LEADER_PREFERENCE_VERSION,
-            _ => LEVEL_MIN,
+            _ => CLUSTER_VERSION_MIN,
         }
     }
 }

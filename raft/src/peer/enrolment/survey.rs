@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::level::{LEVEL_2, LEVEL_3};
+use evermind_lock::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
 use futures_util::future::join_all;
@@ -100,14 +100,14 @@ async fn survey_one(
         has_leader: true,
         ..Succession::default()
     };
-    let survey = if contact.info.level < LEVEL_2 {
+    let survey = if contact.info.cluster_version < CLUSTER_VERSION_2 {
         // Release 0.1.0 would log the request as a protocol violation.
         Survey {
             cluster: contact.cluster,
             ..Survey::default()
         }
     } else {
-        let request = if contact.info.level < LEVEL_3 {
+        let request = if contact.info.cluster_version < CLUSTER_VERSION_3 {
             EnrolRequest::Survey
         } else {
             EnrolRequest::FullSurvey

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::DiskHistory;
 use openraft::base::BoxFuture;
@@ -98,7 +98,7 @@ async fn complete(
         node,
         history: DiskHistory::default(),
         info: NodeInfo {
-            level: LEVEL_MAX,
+            cluster_version: CLUSTER_VERSION_MAX,
             ..NodeInfo::default()
         },
         secret: Some(Secret::new(*b"secret")),

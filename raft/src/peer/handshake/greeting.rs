@@ -29,7 +29,7 @@ pub(crate) struct Hello {
     pub(crate) history: DiskHistory,
     pub(crate) info: NodeInfo,
     /// The sender's cluster version, as a [`codec::version_byte`].
-    pub(crate) level: u8,
+    pub(crate) cluster_version: u8,
     pub(crate) purpose: Purpose,
     /// True if the sender has a cluster secret.
     pub(crate) secret: bool,
@@ -45,7 +45,7 @@ impl Hello {
             to,
             history: identity.history,
             info: identity.info.clone(),
-            level: codec::version_byte(endpoint.admission.level()),
+            cluster_version: codec::version_byte(endpoint.admission.cluster_version()),
             purpose,
             secret: identity.secret.is_some(),
             nonce: endpoint.nonce(),
@@ -56,10 +56,10 @@ impl Hello {
     /// this node's hello message, and `theirs` is the peer's.
     pub(crate) fn check(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         let supports = |binary: &Hello, cluster: &Hello| {
-            codec::version_byte(binary.info.level) >= cluster.level
+            codec::version_byte(binary.info.cluster_version) >= cluster.cluster_version
         };
         let is_too_old = !supports(theirs, self) || !supports(self, theirs);
-        if codec::supported_version(theirs.level) == Err(Unsupported::Development) {
+        if codec::supported_version(theirs.cluster_version) == Err(Unsupported::Development) {
             // Also for a join, which would add a member that can never connect.
             Err(PeerRejection::DevelopmentBuild)
         } else if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
@@ -150,7 +150,7 @@ impl HandshakeMessage {
                     peer,
                     region,
                     version,
-                    level: _,
+                    cluster_version: _,
                 } = &hello.info;
                 let bytes = [http, peer, region, version].map(String::len).iter().sum();
                 if bytes > INFO_BYTES_MAX {
@@ -187,9 +187,9 @@ mod tests {
                 peer: "a:2".into(),
                 region: "r".into(),
                 version: "v".into(),
-                level: 9,
+                cluster_version: 9,
             },
-            level: 8,
+            cluster_version: 8,
             purpose: Purpose::Control,
             secret: true,
             nonce: [9; 32],

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::NodeId;
-use evermind_lock::level::LEVEL_MAX;
 use evermind_lock::member::NodeInfo;
 use tokio::io::{AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 
@@ -39,7 +39,7 @@ fn endpoint(node: NodeId) -> PeerEndpoint {
         node,
         history: DiskHistory::default(),
         info: NodeInfo {
-            level: LEVEL_MAX,
+            cluster_version: CLUSTER_VERSION_MAX,
             ..NodeInfo::default()
         },
         secret: Some(Secret::new(*b"secret")),
@@ -105,7 +105,11 @@ async fn a_development_build_at_cluster_version_2_is_refused() {
     for purpose in [Purpose::Control, Purpose::Enrol] {
         let (mut old, accepting) = real(2, None);
         let mut theirs = hello(1, 2);
-        (theirs.level, theirs.info.level, theirs.purpose) = (2, 2, purpose);
+        (
+            theirs.cluster_version,
+            theirs.info.cluster_version,
+            theirs.purpose,
+        ) = (2, 2, purpose);
         old.send(&HandshakeMessage::Hello(Box::new(theirs))).await;
         let (error, reply) = tokio::join!(accepting, old.receive());
         assert_eq!(reply, HandshakeMessage::Refused(PeerRejection::TooOld));
@@ -116,10 +120,10 @@ async fn a_development_build_at_cluster_version_2_is_refused() {
 #[test]
 fn only_cluster_version_1_admits_release_0_1_0() {
     let mut old = hello(2, 1);
-    old.info.level = 1;
+    old.info.cluster_version = 1;
     let mut ours = hello(1, 2);
-    assert_eq!((ours.level, ours.check(&old)), (1, Ok(())));
-    ours.level = evermind_storage::codec::version_byte(2);
+    assert_eq!((ours.cluster_version, ours.check(&old)), (1, Ok(())));
+    ours.cluster_version = evermind_storage::codec::version_byte(2);
     assert_eq!(ours.check(&old), Err(PeerRejection::TooOld));
     assert_eq!(ours.check(&hello(2, 1)), Ok(()));
 }

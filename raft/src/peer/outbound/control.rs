@@ -55,7 +55,7 @@ impl Control {
             NotOpened::Closed => CallError::Lost,
         })?;
         let id = request.id;
-        let frame = Kind::Call.with_at(call.level(), &CallFrame { id, call });
+        let frame = Kind::Call.with_at(call.cluster_version(), &CallFrame { id, call });
         // The queue holds everything that may be in flight.
         self.requests.try_send(frame).map_err(|error| match error {
             NotQueued::Full => CallError::Full,
@@ -77,7 +77,7 @@ impl OutboundProtocol for Control {
     }
 
     fn on_open(&self, endpoint: &PeerEndpoint, peer: &Contact) {
-        if peer.info.level >= LEADER_PREFERENCE_VERSION {
+        if peer.info.cluster_version >= LEADER_PREFERENCE_VERSION {
             self.tell(Call::LeaderPreference(endpoint.leader_preference));
         }
     }

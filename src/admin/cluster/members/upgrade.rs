@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use evermind_client::{Client, MemberInfo, Moment};
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_process::exit::{Failure, UNAVAILABLE};
 
 use super::Stop;
@@ -24,13 +24,13 @@ const HINT: &str = "start every member with the new binary, or remove it, and li
 /// Raises the cluster version, and returns it. With `force`, members may be down.
 pub(super) async fn run(client: &Client, observer: &Client, force: bool) -> Result<u8, Stop> {
     let check = |views: &[View], began| target(views, began, force);
-    let level = poll((observer, true), REPORT_TIMEOUT, check).await?;
-    let level = level.map_err(|why| {
+    let cluster_version = poll((observer, true), REPORT_TIMEOUT, check).await?;
+    let cluster_version = cluster_version.map_err(|why| {
         let failure = Failure::new(format!("the cluster version was not raised: {why}"));
         failure.hint(HINT).code(UNAVAILABLE)
     })?;
-    client.raise_level(force).await?;
-    let cluster = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded(level)).await?;
+    client.raise_cluster_version(force).await?;
+    let cluster = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded(cluster_version)).await?;
     Ok(cluster.level)
 }
 
@@ -38,15 +38,15 @@ pub(super) async fn run(client: &Client, observer: &Client, force: bool) -> Resu
 /// reason if the cluster is below that version, and must stay there.
 fn target(views: &[View], began: Moment, force: bool) -> Result<u8, String> {
     let cluster = views::best(views).ok_or_else(|| views::why_no_leader(views))?;
-    let levels = cluster.members.iter().map(|member| member.level);
-    let level = levels.fold(LEVEL_MAX, u8::max);
-    if cluster.level >= level {
-        return Ok(level);
+    let cluster_versions = cluster.members.iter().map(|member| member.level);
+    let cluster_version = cluster_versions.fold(CLUSTER_VERSION_MAX, u8::max);
+    if cluster.level >= cluster_version {
+        return Ok(cluster_version);
     }
     // A node of release 0.1.0 reports the members' releases, but not what they support.
     let is_old = |member: &MemberInfo| match member.level {
         0 => member.version != env!("CARGO_PKG_VERSION"),
-        supported => supported < level,
+        supported => supported < cluster_version,
     };
     let old = cluster.members.iter().filter_map(|recorded| {
         let reports = [views::self_report(views, recorded), recorded];
@@ -58,14 +58,14 @@ fn target(views: &[View], began: Moment, force: bool) -> Result<u8, String> {
     });
     if let Some(old) = old.reduce(|all, next| format!("{all}, {next}")) {
         return Err(format!(
-            "not every member supports cluster version {level}: {old}"
+            "not every member supports cluster version {cluster_version}: {old}"
         ));
     }
     let down = cluster.members.iter();
     let down = down.filter(|member| !force && !is_up(member.id, views, began));
     let down: Vec<_> = down.map(MemberInfo::label).collect();
     if down.is_empty() {
-        return Ok(level);
+        return Ok(cluster_version);
     }
     Err(format!(
         "{} did not respond, and may have been rolled back (--force skips this check)",

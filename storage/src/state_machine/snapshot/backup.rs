@@ -35,8 +35,8 @@ const VERIFIED_AT_ONCE: u64 = 2_048;
 pub struct BackupHeader {
     /// The id of the source cluster.
     pub cluster: ClusterId,
-    /// The cluster version of the source cluster: see [`evermind_lock::level`].
-    pub level: u8,
+    /// The cluster version of the source cluster: see [`evermind_lock::cluster_version`].
+    pub cluster_version: u8,
     /// The backup's last applied log entry, and the membership and cluster time as of that entry.
     pub state: StateMeta,
     /// The creation time, in ms since the Unix epoch.
@@ -78,7 +78,7 @@ impl StateMachineHandle {
         let FrozenState { meta, records } = self.0.freeze();
         let header = BackupHeader {
             cluster: origin.cluster,
-            level: codec::version_byte(records.level()),
+            cluster_version: codec::version_byte(records.cluster_version()),
             state: meta,
             wall_ms: origin.wall_ms,
             members: u32::try_from(records.members()).expect("the member count fits u32"),
@@ -155,7 +155,7 @@ impl BackupFile {
 
     fn of(file: Arc<dyn DiskFile>) -> Result<Self, SnapshotError> {
         let (mut header, _) = read(&*file)?;
-        header.level = codec::supported_version(header.level)?;
+        header.cluster_version = codec::supported_version(header.cluster_version)?;
         Ok(Self { file, header })
     }
 

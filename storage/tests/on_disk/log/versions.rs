@@ -8,7 +8,7 @@ use evermind_storage::testing::SimDisk;
 
 use super::support::{open, segments};
 
-/// `RaiseLevel(2)`, as the last development build before the change of version 2 wrote it.
+/// `RaiseClusterVersion(2)`, as the last development build before the change of version 2 wrote it.
 const RAISE: &[u8] = b"\x01\x01\x05\x01\xfb\xfc\0\x01\xfd\x12\x32\x76\xb1\xa2\x01\0\0\0\x13\x02";
 /// `EndAudit`, an action of cluster version 2, from the same build.
 const END_AUDIT: &[u8] =

@@ -86,12 +86,12 @@ fn a_backup_of_a_development_build_is_refused() {
 fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
     let template = fuzzing::records(&LockTable::new()).remove(0).1;
     // In an empty table each of the ten integers before the version takes one byte.
-    for (level, byte) in [(1, 1), (2, 3), (3, 4)] {
+    for (cluster_version, byte) in [(1, 1), (2, 3), (3, 4)] {
         let mut meta = template.clone();
-        meta[12] = level;
+        meta[12] = cluster_version;
         let record: Record = codec::decode(&meta).unwrap();
         let table = LockTable::restore([(RecordKey::Meta, record)]).unwrap();
-        assert_eq!(table.level(), level);
+        assert_eq!(table.cluster_version(), cluster_version);
         meta[0] = byte;
         assert_eq!(fuzzing::records(&table), [(META_KEY.to_vec(), meta)]);
     }

@@ -23,7 +23,7 @@ impl Coverage {
                 action,
                 Action::Extend(_) | Action::Release(_) | Action::CreateApiKey { .. }
             );
-        let is_newer = has_two_layouts && action.level() > 1;
+        let is_newer = has_two_layouts && action.cluster_version() > 1;
         let suffix = if is_newer { " with options" } else { "" };
         self.count(format!("action {}{suffix}", variant(action)));
     }

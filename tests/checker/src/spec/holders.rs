@@ -208,7 +208,7 @@ impl Model {
         assert!(self.fits(resource, waiter.terms.mode), "it is held");
         let next_ticket = self.tickets + 1;
         let token = grant.token;
-        let has_origin = self.level >= 2 || waiter.terms != OptionsRecord::default();
+        let has_origin = self.cluster_version >= 2 || waiter.terms != OptionsRecord::default();
         let newest = waiter.attached.last().filter(|_| has_origin);
         let holding = self.holdings.entry(resource.clone()).or_default();
         if holding.held.is_empty() {

@@ -96,7 +96,9 @@ impl Model {
         let as_text = by_text(&caller.identity, operation, key);
         let scoped = match &caller.prefix {
             Some(prefix) => format!("{}\n{}", prefix.as_str(), key.as_str()),
-            None if self.level < 2 || self.idempotency.contains_key(&as_text) => return None,
+            None if self.cluster_version < 2 || self.idempotency.contains_key(&as_text) => {
+                return None;
+            }
             None => key.as_str().to_owned(),
         };
         Sha256::digest(scoped).first_chunk().copied()
@@ -120,7 +122,7 @@ impl Model {
             .values()
             .filter(|licence| licence.identity == *identity && licence.revoked_ms.is_none());
         let quota: Option<u128> = own.map(|licence| licence.limit.map(u128::from)).sum();
-        let Some(quota) = quota.filter(|_| self.level >= 3) else {
+        let Some(quota) = quota.filter(|_| self.cluster_version >= 3) else {
             return false;
         };
         let factor = match operation {

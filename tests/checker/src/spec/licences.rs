@@ -236,7 +236,7 @@ impl Model {
         for key in expired {
             self.end_waits_of_key(key, RevokeReason::KeyExpired);
         }
-        if self.level >= 2 {
+        if self.cluster_version >= 2 {
             for _ in 0..key_count / EXPIRED_KEYS_PER_UNIT {
                 self.spend();
             }

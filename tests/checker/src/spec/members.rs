@@ -141,7 +141,7 @@ impl Model {
     pub(super) fn remove_member(&mut self, node: NodeId) -> Outcome {
         let refuse = |why| no(Refusal::Member(why));
         let has_detached = self.requests.keys().any(|id| id.node == node);
-        if self.attached_of(node).next().is_some() || self.level < 2 && has_detached {
+        if self.attached_of(node).next().is_some() || self.cluster_version < 2 && has_detached {
             return refuse(MemberRefusal::HasWaits);
         }
         let leaves = self.members.get(&node).map(|member| member.role);
@@ -159,16 +159,16 @@ impl Model {
         Outcome::Done
     }
 
-    pub(super) fn raise_level(&mut self, level: u8) -> Outcome {
+    pub(super) fn raise_cluster_version(&mut self, cluster_version: u8) -> Outcome {
         for (node, member) in &self.members {
-            if member.info.level < level {
+            if member.info.cluster_version < cluster_version {
                 return no(Refusal::Member(MemberRefusal::TooOld {
                     node: *node,
-                    level: member.info.level,
+                    cluster_version: member.info.cluster_version,
                 }));
             }
         }
-        self.level = level.max(self.level);
+        self.cluster_version = cluster_version.max(self.cluster_version);
         Outcome::Done
     }
 
@@ -181,7 +181,7 @@ impl Model {
             initial.global_prefix,
             &initial.members.keys().copied().collect(),
         );
-        self.level = self.level.max(initial.level).max(2);
+        self.cluster_version = self.cluster_version.max(initial.cluster_version).max(2);
         self.tokens = self.tokens.max(initial.first_token.clamp(1, TOKEN_MAX) - 1);
         self.roster.first_token = self.tokens + 1;
         for (node, given) in initial.members {

@@ -152,7 +152,7 @@ impl Model {
             log_gap: self.log_gap,
             next_key: self.keys_made + 1,
             next_licence: self.licences.len() as u64 + 1,
-            level: self.level,
+            cluster_version: self.cluster_version,
             next_node: self.next_node,
             global_prefix: self.global_prefix.clone(),
             revoked: self.revoked.clone(),

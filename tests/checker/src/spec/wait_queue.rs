@@ -142,7 +142,7 @@ impl Model {
             self.drop_request(request);
         }
         // A name whose request is gone costs as much as a notification.
-        if self.level >= 2 {
+        if self.cluster_version >= 2 {
             for _ in waiter.names.iter().skip(waiter.requests().count()) {
                 self.left = self.left.saturating_sub(ANSWER_COST);
             }

@@ -156,7 +156,12 @@ fn the_histories_reach_every_outcome() {
         ];
         for plans in kinds {
             let (plans, setup) = (plans, setup()).new_tree(&mut runner).unwrap().current();
-            compare(&history(plans, Some((0, setup.level))), setup, &mut reached).unwrap();
+            compare(
+                &history(plans, Some((0, setup.cluster_version))),
+                setup,
+                &mut reached,
+            )
+            .unwrap();
         }
         let missing = missing(&reached);
         if missing.is_empty() {

@@ -12,7 +12,7 @@ mod writer;
 use evermind_checker::records::difference;
 use evermind_checker::spec::Model;
 use evermind_checker::stored::TableState;
-use evermind_lock::level::LEVEL_MAX;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, LockTable};
@@ -33,7 +33,7 @@ struct Setup {
     /// True if actions may use options that the cluster version lacks.
     ignores_version: bool,
     /// The cluster version to which the history upgrades, if it does.
-    level: u8,
+    cluster_version: u8,
 }
 
 fn compare(plans: &[Planned], setup: Setup, reached: &mut Reached) -> Result<(), TestCaseError> {
@@ -118,12 +118,14 @@ fn setup() -> impl Strategy<Value = Setup> {
         3 => (1..6_u32, 1..3_u32).prop_map(budget),
         1 => (6..100_u32, 3..30_u32).prop_map(budget),
     ];
-    (budget, 20..200_u64, 2..=LEVEL_MAX).prop_map(|(budget, reload_every, level)| Setup {
-        level,
-        budget,
-        reload_every,
-        ignores_version: false,
-    })
+    (budget, 20..200_u64, 2..=CLUSTER_VERSION_MAX).prop_map(
+        |(budget, reload_every, cluster_version)| Setup {
+            cluster_version,
+            budget,
+            reload_every,
+            ignores_version: false,
+        },
+    )
 }
 
 proptest! {
@@ -140,7 +142,7 @@ proptest! {
 
     #[test]
     fn the_table_agrees_from_version_2(plans in vec(planned(), 1..200), setup in setup()) {
-        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.cluster_version))), setup, &mut Reached::new())?;
     }
 
     #[test]
@@ -150,17 +152,17 @@ proptest! {
         setup in setup(),
     ) {
         let at = at.index(plans.len());
-        compare(&history(plans, Some((at, setup.level))), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((at, setup.cluster_version))), setup, &mut Reached::new())?;
     }
 
     #[test]
     fn the_table_agrees_on_names(plans in renamed(), setup in setup()) {
-        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.cluster_version))), setup, &mut Reached::new())?;
     }
 
     #[test]
     fn the_table_agrees_in_a_crowd(plans in crowded(), setup in setup()) {
-        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.cluster_version))), setup, &mut Reached::new())?;
     }
 }
 
@@ -184,6 +186,6 @@ proptest! {
 
     #[test]
     fn the_table_agrees_during_a_backlog(plans in flooded(), setup in setup()) {
-        compare(&history(plans, Some((0, setup.level))), setup, &mut Reached::new())?;
+        compare(&history(plans, Some((0, setup.cluster_version))), setup, &mut Reached::new())?;
     }
 }

@@ -113,7 +113,7 @@ pub(crate) enum What {
     OpenOnce(u64, u64, Option<Named>),
     Change(u64, Role, Option<u64>),
     Remove(u64),
-    Level(u8),
+    ClusterVersion(u8),
     /// The group of a login, and its expiry in hours.
     LogOut(u8, u8),
     /// Sets the clocks and the date back by this many ms.
@@ -302,7 +302,7 @@ fn what() -> impl Strategy<Value = What> {
         1 => (1..3_u64, 0..4_u64, named()).prop_map(|(caller, id, named)| What::OpenOnce(caller, id, named)),
         2 => (1..9_u64, role(), option::of(1..9_u64)).prop_map(|(node, role, old)| What::Change(node, role, old)),
         1 => (1..9_u64).prop_map(What::Remove),
-        1 => (1..4_u8).prop_map(What::Level),
+        1 => (1..4_u8).prop_map(What::ClusterVersion),
         1 => (0..3_u8, 0..3_u8).prop_map(|(group, hours)| What::LogOut(group, hours)),
         2 => prop_oneof![0..500_000_u64, 0..6_000_000_000_u64].prop_map(What::RewindDate),
         1 => option::of(0..6_u64).prop_map(What::Audit),
@@ -357,7 +357,7 @@ impl Planned {
 /// two of which have a limit. The upgrade adds three keys with the `force` permission for the first
 /// identity, two of them with a prefix.
 pub(crate) fn history(mut plans: Vec<Planned>, upgrade: Option<(usize, u8)>) -> Vec<Planned> {
-    if let Some((at, level)) = upgrade {
+    if let Some((at, cluster_version)) = upgrade {
         // A member of an older release would prevent the upgrade.
         for plan in &mut plans[..at] {
             if matches!(
@@ -368,7 +368,7 @@ pub(crate) fn history(mut plans: Vec<Planned>, upgrade: Option<(usize, u8)>) -> 
             }
         }
         let upgrade = [
-            What::Level(level),
+            What::ClusterVersion(cluster_version),
             What::CreateLimitedKey(0, 21, Some(0), true, None),
             What::CreateLimitedKey(0, 22, Some(3), true, None),
             What::CreateLimitedKey(0, 23, None, true, None),

@@ -23,13 +23,13 @@ struct Both {
 
 impl Both {
     /// Returns a table and a model in which `ann` holds a lock, with a quota of 1 and [`MAX`] records.
-    fn full(level: u8) -> Self {
+    fn full(cluster_version: u8) -> Self {
         let mut both = Self {
             table: LockTable::new(),
             model: Model::new(),
             log_index: 0,
         };
-        both.apply(Action::RaiseLevel(level));
+        both.apply(Action::RaiseClusterVersion(cluster_version));
         both.apply(licence(1, Some(1)));
         both.apply(Action::CreateApiKey {
             licence: KeyHash([1; 32]),
@@ -153,7 +153,7 @@ fn at_the_limit_only_retries_and_holders_are_served() {
 fn the_limit_needs_version_3_and_a_quota_on_every_licence_of_the_identity() {
     let mut both = Both::full(2);
     assert_eq!(both.apply(release("bob", numbered(2, 1))), NOT_OWNER);
-    both.apply(Action::RaiseLevel(3));
+    both.apply(Action::RaiseClusterVersion(3));
     assert_eq!(both.apply(release("bob", numbered(3, 1))), CAPPED);
     both.apply(licence(2, None));
     assert_eq!(both.apply(release("bob", numbered(3, 1))), NOT_OWNER);

@@ -88,7 +88,7 @@ impl Writer {
         self.now_ms += plan.after_ms;
         self.wall_ms += plan.wall_after_ms;
         let mut action = self.action(table, &plan.what);
-        if action.level() > table.level() && !self.ignores_version {
+        if action.cluster_version() > table.cluster_version() && !self.ignores_version {
             action = for_version_1(action);
         }
         let node = plan.server as u64 + 1;

@@ -14,7 +14,7 @@ fn node(id: u64, leads: bool, term: u64, applied_index: u64) -> (u64, u64, Clust
         members: Vec::new(),
         applied_index,
         global_prefix: String::new(),
-        level: 1,
+        cluster_version: 1,
         joint: false,
         timing: "lan",
         hold_off: std::time::Duration::ZERO,

@@ -61,7 +61,7 @@ fn objection(
     if !table.is_admitted(name) && !evermind_lock::mutant!(JoinWithoutAdmission) {
         return Some(format!("the cluster has not admitted the name {name}"));
     }
-    if from.info.level < table.level() {
+    if from.info.cluster_version < table.cluster_version() {
         return Some("this node's binary is too old for the cluster version".to_owned());
     }
     if !from.is_certified_as(name.as_str()) {

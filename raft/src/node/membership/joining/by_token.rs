@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_2;
 use evermind_lock::command::{Action, AddMember, ChangeMember, NodeId};
-use evermind_lock::level::LEVEL_2;
 use evermind_lock::member::{Member, Role};
 use evermind_lock::outcome::{MemberRefusal, Outcome, Refusal};
 use futures_util::future::join_all;
@@ -33,13 +33,13 @@ pub(crate) async fn join(
     if terms.expires_ms <= state.clock.wall_ms() {
         return refused("the token has expired");
     }
-    let (is_bootstrapped, level) =
-        (state.table).read(|table| (table.global_prefix().is_some(), table.level()));
+    let (is_bootstrapped, cluster_version) =
+        (state.table).read(|table| (table.global_prefix().is_some(), table.cluster_version()));
     if !is_bootstrapped {
         // The ids of the initial members are not recorded yet.
         return EnrolReply::NotNow("the cluster is still bootstrapping".to_owned());
     }
-    if from.info.level < level {
+    if from.info.cluster_version < cluster_version {
         return refused("this node's binary is too old for the cluster version");
     }
     let members: Vec<_> = state.table.read(|table| table.members().cloned().collect());
@@ -57,7 +57,7 @@ pub(crate) async fn join(
     }
     // Release 0.1.0 accepts no connections while it joins.
     if conflict.is_none()
-        && from.info.level >= LEVEL_2
+        && from.info.cluster_version >= CLUSTER_VERSION_2
         && let Err(why) = dial_back(endpoint, from).await
     {
         return EnrolReply::NotNow(why);

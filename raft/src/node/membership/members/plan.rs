@@ -13,7 +13,7 @@ use evermind_lock::member::{Member, Role};
 pub(super) struct View {
     pub(super) me: NodeId,
     pub(super) members: BTreeMap<NodeId, Member>,
-    pub(super) level: u8,
+    pub(super) cluster_version: u8,
     /// True during joint consensus (Raft paper, section 6).
     pub(super) is_joint: bool,
     pub(super) voters: BTreeSet<NodeId>,
@@ -231,8 +231,12 @@ impl View {
 
     /// Returns the cluster version to upgrade to, if all members support a newer one.
     pub(super) fn next_cluster_version(&self) -> Option<u8> {
-        let known = self.members.values().map(|member| member.info.level).min();
-        known.filter(|known| *known > self.level)
+        let known = self
+            .members
+            .values()
+            .map(|member| member.info.cluster_version)
+            .min();
+        known.filter(|known| *known > self.cluster_version)
     }
 
     /// Returns a dead voter and an up-to-date learner to promote in its place. `None` if there is

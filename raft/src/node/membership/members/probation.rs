@@ -16,16 +16,16 @@ impl Probation {
     /// that member, and a rollback is possible only before the version is raised.
     pub(super) fn passed(&mut self, view: &View, time: Duration, now: Instant) -> Option<u8> {
         let before = self.0.take();
-        let level = view
+        let cluster_version = view
             .next_cluster_version()
             .filter(|_| view.lost.is_empty())?;
         let (_, since) = *self.0.insert(
             before
-                .filter(|(known, _)| *known == level)
-                .unwrap_or((level, now)),
+                .filter(|(known, _)| *known == cluster_version)
+                .unwrap_or((cluster_version, now)),
         );
         let are_all_up = view.members.keys().all(|node| view.live.contains(node));
-        (are_all_up && now - since >= time).then_some(level)
+        (are_all_up && now - since >= time).then_some(cluster_version)
     }
 }
 
@@ -38,11 +38,11 @@ mod tests {
     #[test]
     fn a_downgrade_or_a_lost_member_restarts_the_time() {
         let (begin, mut probation) = (Instant::now(), Probation::default());
-        let mut at = |seconds, level, state| {
+        let mut at = |seconds, cluster_version, state| {
             let mut member = Member::default();
-            member.info.level = level;
+            member.info.cluster_version = cluster_version;
             let view = View {
-                level: 1,
+                cluster_version: 1,
                 members: [(2, member)].into(),
                 live: (state == "up").then_some(2).into_iter().collect(),
                 lost: (state == "lost").then_some(2).into_iter().collect(),

@@ -25,7 +25,7 @@ pub fn coverage_names() -> Vec<&'static str> {
             Abandon Acquire AddApiKey AddMember AdmitName BeginAudit Bootstrap ChangeMember
             CloseSession CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode
             EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize JoinMember
-            KeepSessions LogOut NameMember RaiseLevel Reattach RecordMember Release RemoveMember
+            KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
             ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet

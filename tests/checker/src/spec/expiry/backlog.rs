@@ -44,13 +44,16 @@ impl Model {
     /// Processes what is due, as far as the budget goes.
     pub(in crate::spec) fn end_due(&mut self) {
         let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
-        if self.level >= 2 && self.log_index.count_ones().is_multiple_of(2) && self.left > 0 {
+        if self.cluster_version >= 2
+            && self.log_index.count_ones().is_multiple_of(2)
+            && self.left > 0
+        {
             self.process_cancelled();
         }
         while self.left > 0 {
             if let Some(work) = self.next_urgent(&mut urgent) {
                 self.work(work, &mut copied);
-                if self.level >= 2 && urgent.is_empty() && self.left > 0 {
+                if self.cluster_version >= 2 && urgent.is_empty() && self.left > 0 {
                     self.process_cancelled();
                 }
             } else if self.process_cancelled() {
@@ -83,7 +86,11 @@ impl Model {
         if let Some((resource, ticket)) = self.first_unprocessed() {
             self.process_waiter(&resource, ticket);
         } else if !keys.is_empty() {
-            let turn = if self.level < 2 { 0 } else { self.log_index };
+            let turn = if self.cluster_version < 2 {
+                0
+            } else {
+                self.log_index
+            };
             let at = usize::try_from(turn % keys.len() as u64).expect("below the number of keys");
             self.process_revoked_key(keys[at]);
         } else if let Some((resource, ticket)) = self.first_settled_wait() {
@@ -133,11 +140,11 @@ impl Model {
             sessions,
             self.lock_queue(Ends::ContendedLease, Work::Lease),
         ];
-        if self.level < 2 {
+        if self.cluster_version < 2 {
             let [grant, wait, session, lease] = queues.each_ref().map(|all| first_of(all, None));
             return Some(grant.or(session).or(wait).or(lease)?.1.clone());
         }
-        if self.level < 3 {
+        if self.cluster_version < 3 {
             return self.take_turn(round, &[&queues]);
         }
         let others = [

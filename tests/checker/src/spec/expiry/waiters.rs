@@ -26,7 +26,7 @@ impl Model {
     fn is_valid(&self, waiter: &WaiterRecord) -> bool {
         let is_revoked = |request: &WaitingRequest| self.revoked.contains_key(&request.caller);
         let session = waiter.terms.session;
-        (waiter.ends_ms() >= self.now_ms || self.level >= 2 && !waiter.wants_too_much())
+        (waiter.ends_ms() >= self.now_ms || self.cluster_version >= 2 && !waiter.wants_too_much())
             && session.is_none_or(|id| self.over_since_ms(id) > self.now_ms)
             && waiter.attached.iter().all(|r| self.is_connected(r))
             && !waiter.requests().any(is_revoked)

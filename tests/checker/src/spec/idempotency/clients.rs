@@ -92,13 +92,13 @@ impl Model {
         };
         let identity = resource.identity.clone();
         let record = self.clients.get(&ClientKey { identity, client });
-        self.level >= 2 && record.is_some_and(|record| record.is_settled(sequence))
+        self.cluster_version >= 2 && record.is_some_and(|record| record.is_settled(sequence))
     }
 
     /// The lock and the ticket of the next wait with such an acquire.
     pub(in crate::spec) fn first_settled_wait(&self) -> Option<(Resource, u64)> {
         let settled = self.clients.values().find_map(ClientRecord::settled_wait);
-        match &settled.filter(|_| self.level >= 2)?.state {
+        match &settled.filter(|_| self.cluster_version >= 2)?.state {
             KeptState::Open { resource, holder } => {
                 Some((resource.clone(), self.ticket_of(resource, holder)?))
             }

@@ -281,7 +281,7 @@ impl Writer {
                     (node, InitialMember { name, peer })
                 };
                 Action::Initialize(Initialize {
-                    level: 2 + u8::from(first_token == 2),
+                    cluster_version: 2 + u8::from(first_token == 2),
                     global_prefix: "Named".to_owned(),
                     members: (1..).zip(names).map(member).collect(),
                     first_token,
@@ -320,7 +320,7 @@ impl Writer {
                     id: [0; 12],
                 },
             ),
-            What::Level(level) => Action::RaiseLevel(level),
+            What::ClusterVersion(cluster_version) => Action::RaiseClusterVersion(cluster_version),
             What::Audit(event) => self.audit(event),
         }
     }

@@ -91,7 +91,7 @@ pub(super) fn claim(key: Key, number: u64) -> Claim {
 pub(super) fn info(disk: u64) -> NodeInfo {
     NodeInfo {
         peer: format!("p:{}", disk % 5),
-        level: u8::try_from(1 + disk % 3).unwrap(),
+        cluster_version: u8::try_from(1 + disk % 3).unwrap(),
         ..NodeInfo::default()
     }
 }

@@ -4,28 +4,28 @@
 //! Different releases run side by side during a rolling upgrade. Each supports every cluster
 //! version up to its own. An action of a higher version enters the log only after every member
 //! supports that version and the operator has raised it with
-//! [`crate::command::Action::RaiseLevel`]. Until then, nodes can be rolled back. A new cluster
+//! [`crate::command::Action::RaiseClusterVersion`]. Until then, nodes can be rolled back. A new cluster
 //! starts at the highest version, with [`crate::command::Action::Initialize`].
 //!
 //! | version | since | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | |
-//! | 2 | 0.2.0 | see [`crate::command::Action::level`] and [`crate::record::Record::level`] |
-//! | 3 | unreleased | see [`LEVEL_3`] |
+//! | 2 | 0.2.0 | see [`crate::command::Action::cluster_version`] and [`crate::record::Record::cluster_version`] |
+//! | 3 | unreleased | see [`CLUSTER_VERSION_3`] |
 //!
 //! Existing encodings never change. A new feature adds a layout to `format/`, with a higher
 //! version. A changed rule applies from its version on.
 
-/// A cluster version: [`LEVEL_MIN`] to [`LEVEL_MAX`] in this release.
+/// A cluster version: [`CLUSTER_VERSION_MIN`] to [`CLUSTER_VERSION_MAX`] in this release.
 pub type ClusterVersion = u8;
 
 /// The cluster version of an empty table, and the lowest that this release supports.
-pub const LEVEL_MIN: ClusterVersion = 1;
+pub const CLUSTER_VERSION_MIN: ClusterVersion = 1;
 /// The highest cluster version that this release supports.
-pub const LEVEL_MAX: ClusterVersion = 3;
+pub const CLUSTER_VERSION_MAX: ClusterVersion = 3;
 
 /// The cluster version that adds lock options, sessions, and fair shares for tenants.
-pub const LEVEL_2: ClusterVersion = 2;
+pub const CLUSTER_VERSION_2: ClusterVersion = 2;
 /// The cluster version that adds a cluster's lineage, date corrections and console logouts, and
 /// keeps tenants further apart.
-pub const LEVEL_3: ClusterVersion = 3;
+pub const CLUSTER_VERSION_3: ClusterVersion = 3;
