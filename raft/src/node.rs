@@ -11,11 +11,13 @@
 //! All parts share the `state`.
 
 mod consensus;
+mod handle;
 mod leader;
 mod lifecycle;
 mod membership;
 mod peer_handler;
 mod reads;
+mod shared;
 mod state;
 mod tasks;
 #[cfg(test)]
@@ -36,16 +38,16 @@ use evermind_storage::blocking::BlockingExecutor;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+pub use self::handle::metrics::NodeMetrics;
+pub use self::handle::remembered::Remembered;
 pub use self::lifecycle::config::{
     Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing,
 };
 pub use self::lifecycle::identity::SeedClient;
-pub use self::lifecycle::shutdown::StopReason;
 pub use self::membership::enrolment::error::BootstrapError;
 pub use self::membership::enrolment::waiting::{BootstrapRequest, Waiting};
-pub use self::membership::remembered::Remembered;
 pub use self::membership::succession::SuccessionError;
-pub use self::reads::metrics::NodeMetrics;
+pub use self::shared::shutdown::StopReason;
 pub use self::time::clock::{Clocks, SystemClocks};
 pub use self::watch::{
     EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, SUBSCRIBERS_MAX,
@@ -57,10 +59,10 @@ pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 pub use evermind_storage::state_machine::BackupFile;
 
 use self::consensus::Raft;
-use self::lifecycle::shutdown::Resources;
 use self::membership::history_store::HistoryStore;
 use self::reads::listings::ListingQueue;
 use self::reads::read_barrier::ReadBarrier;
+use self::shared::shutdown::Resources;
 use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
 use self::writes::lanes::{Lanes, forcing_tenant};

@@ -1,4 +1,4 @@
-//! Runs the protocol of `raft/src/node/leader/deadline_waker.rs` through every interleaving of its
+//! Runs the protocol of `raft/src/node/shared/deadline_waker.rs` through every interleaving of its
 //! two threads.
 #![cfg(test)]
 #![allow(
@@ -8,10 +8,10 @@
     reason = "the module is included as it is"
 )]
 
-#[path = "../../src/node/leader/deadline_waker.rs"]
+#[path = "../../src/node/shared/deadline_waker.rs"]
 mod deadline_waker;
 
-/// The primitives of `src/node/leader/sync.rs`, under loom's control.
+/// The primitives of `src/node/shared/sync.rs`, under loom's control.
 mod sync {
     use std::future::poll_fn;
     use std::task::Poll;

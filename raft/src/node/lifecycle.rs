@@ -2,6 +2,5 @@
 
 pub(super) mod config;
 pub(super) mod identity;
-pub(super) mod shutdown;
 pub(super) mod start;
 pub(super) mod storage;

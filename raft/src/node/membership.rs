@@ -6,8 +6,5 @@ pub(super) mod history_store;
 pub(super) mod joining;
 pub(super) mod members;
 pub(super) mod own_name;
-pub(super) mod peer_directory;
-pub(super) mod preferences;
-pub(super) mod remembered;
 pub(super) mod seeds;
 pub(super) mod succession;

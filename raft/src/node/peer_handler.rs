@@ -23,15 +23,15 @@ use openraft::raft::{
 use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
-use super::leader::leader_hint::LeaderHint;
-use super::leader::leader_liveness::Append;
 use super::leader::transfer::transfer;
 use super::lifecycle::config::HAS_CLUSTER;
-use super::lifecycle::shutdown::StopReason;
 use super::membership::history_store::HistoryStore;
 use super::membership::joining::{by_name, by_token};
 use super::membership::seeds::{describe, describe_to_old, succession_of};
 use super::reads::read_index::confirmed;
+use super::shared::leader_hint::LeaderHint;
+use super::shared::leader_liveness::Append;
+use super::shared::shutdown::StopReason;
 use super::state::NodeState;
 use super::writes::operation_tracker::Forwarded;
 use crate::peer::auth::origin::is_plausible;

@@ -13,12 +13,12 @@ use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineH
 use evermind_storage::types::Proposal;
 use tokio::sync::{Notify, watch};
 
-use super::leader::deadline_waker::DeadlineWaker;
-use super::leader::leader_hint::LeaderHint;
-use super::leader::leader_liveness::LeaderLiveness;
-use super::lifecycle::shutdown::Shutdown;
-use super::membership::peer_directory::PeerDirectory;
-use super::reads::metrics::Counters;
+use super::handle::metrics::Counters;
+use super::shared::deadline_waker::DeadlineWaker;
+use super::shared::leader_hint::LeaderHint;
+use super::shared::leader_liveness::LeaderLiveness;
+use super::shared::peer_directory::PeerDirectory;
+use super::shared::shutdown::Shutdown;
 use super::time::clock::Clocks;
 use super::time::cluster_clock::ClusterClock;
 use super::watch::LockEventLog;

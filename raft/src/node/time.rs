@@ -2,5 +2,4 @@
 
 pub(super) mod clock;
 pub(super) mod cluster_clock;
-pub(super) mod rewind;
 pub(super) mod wall_clock;

@@ -4,7 +4,6 @@
 //! client can resume on another node without a gap. The log starts after the last checkpoint, and
 //! is cleared when a snapshot replaces the table.
 
-mod lock_snapshot;
 mod ring;
 mod subscribers;
 mod subscription;

@@ -21,8 +21,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::in_progress::InProgress;
-use super::leader_hint::LeaderHint;
 use crate::node::consensus::Raft;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::node::time::clock::READ_EVERY;
 use crate::node::writes::proposer::propose;

@@ -10,11 +10,11 @@ use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout};
 
-use super::leader_hint::LeaderHint;
-use super::leader_liveness::LAG_MAX;
 use crate::node::consensus::Raft;
 use crate::node::lifecycle::config::Timing;
-use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::leader_liveness::LAG_MAX;
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 

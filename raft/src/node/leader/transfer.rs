@@ -8,11 +8,11 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
-use super::leader_hint::LeaderHint;
 use crate::api::NodeError;
 use crate::node::Node;
 use crate::node::consensus::Raft;
-use crate::node::membership::preferences::Preferences;
+use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::preferences::Preferences;
 use crate::node::state::NodeState;
 
 const TRANSFER_MAX: Duration = Duration::from_secs(3);

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::history_store::HistoryStore;
-use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
 use crate::peer::{Admission, Contact, KnownAs, PeerRejection};

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::enrolment::waiting::Waiting;
 use super::succession;
-use crate::node::leader::leader_hint::LeaderHint;
-use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::{Contact, PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
 

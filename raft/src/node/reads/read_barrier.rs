@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::read_index::confirmed;
 use crate::api::NodeError;
 use crate::node::consensus::Raft;
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
 use crate::peer::PeerClient;

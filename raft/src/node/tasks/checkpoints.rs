@@ -7,7 +7,7 @@ use evermind_storage::state_machine::{CheckpointTask, StateMachineHandle};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::node::lifecycle::shutdown::SharedCheckpoints;
+use crate::node::shared::shutdown::SharedCheckpoints;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 

@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::log_throttle::LogThrottle;
-use crate::node::lifecycle::shutdown::StopReason;
 use crate::node::membership::history_store::HistoryStore;
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::PeerClient;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evermind_storage::log::LogStore;
 
-use crate::node::lifecycle::shutdown::StopReason;
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 
 /// Waits for a log write to fail, then stops the node.

@@ -2,7 +2,7 @@
 //!
 //! Timestamps only move the table's date forward, so one machine with a wrong clock could expire
 //! every licence. A machine's date is therefore limited by the highest applied date plus the
-//! monotonic time since then. The limit stays when the date is set back ([`super::rewind`]), so that
+//! monotonic time since then. The limit stays when the date is set back (`leader::rewind`), so that
 //! a mistaken correction is undone as soon as the clocks are right.
 
 use std::time::Duration;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::lanes::{Gate, Permit};
 use super::operations::{Answer, AnswerReceiver};
 use crate::api::NodeError;
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);

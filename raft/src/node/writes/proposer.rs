@@ -15,7 +15,7 @@ use openraft::raft::ClientWriteResult;
 use super::inflight::{InflightLimit, InflightPermit};
 use super::operation_tracker::{Forwarded, ProposerQueue};
 use crate::node::consensus::Raft;
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::peer::{ForwardError, PeerClient};
 

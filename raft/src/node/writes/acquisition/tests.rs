@@ -5,7 +5,7 @@ use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
 use evermind_lock::outcome::{Granted, HeldReason, Refusal};
 
 use super::*;
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::testing;
 use crate::node::writes::lanes::Lanes;
 use crate::node::writes::operation_tracker::ProposerQueue;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::api::NodeError;
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
 use crate::node::testing;
 use crate::node::writes::acquisition::Acquisition;

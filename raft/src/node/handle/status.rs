@@ -11,8 +11,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::api::{ClusterStatus, MemberStatus, Role, WantedRole};
 use crate::node::Node;
-use crate::node::leader::leader_hint::LeaderHint;
 use crate::node::membership::members;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::peer::ReadIndexError;
 
 impl Node {

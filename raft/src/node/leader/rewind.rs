@@ -13,11 +13,11 @@ use evermind_lock::table::LockTable;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
-use super::wall_clock::built_ms;
 use crate::api::DATE_TOLERANCE_MS;
 use crate::node::consensus::{Raft, is_quorum};
-use crate::node::leader::leader_hint::LeaderHint;
+use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
+use crate::node::time::wall_clock::built_ms;
 use crate::node::writes::proposer::propose;
 use crate::peer::{PeerClient, survey_all};
 
