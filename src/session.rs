@@ -1,5 +1,7 @@
 //! `evermind session`: keeps many locks alive with one request.
 
+mod admin;
+
 use std::ffi::OsString;
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
@@ -14,7 +16,6 @@ use evermind_process::say;
 use humantime::parse_duration;
 use serde_json::json;
 
-use crate::admin::sessions;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::{ClientArgs, Connection};
 use crate::cli::duration;
@@ -78,9 +79,9 @@ enum Command {
         common: ClientArgs,
     },
     /// List open sessions
-    List(sessions::List),
+    List(admin::List),
     /// Force-close the sessions of other clients, and force-release their locks
-    Break(sessions::Break),
+    Break(admin::Break),
 }
 
 #[derive(Debug, clap::Args)]
@@ -122,8 +123,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Open { common, .. } | Command::Close { common, .. } => {
             (common.connection.client()?, common.json)
         }
-        Command::List(args) => return sessions::list(args),
-        Command::Break(args) => return sessions::break_sessions(args),
+        Command::List(args) => return admin::list(args),
+        Command::Break(args) => return admin::break_sessions(args),
     };
     let runtime = single_threaded()?;
     let outcome = runtime.block_on(execute(&client.fail_fast(), &args.command));

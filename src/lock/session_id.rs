@@ -1,12 +1,13 @@
 //! Parses the id of a session in an argument.
 
-use crate::admin::sessions;
+/// The prefix of a session's public name.
+pub(crate) const NAME_PREFIX: &str = "ses_";
 
 pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     if text.is_empty() {
         return Err("the session id is empty; `session run` sets EVERMIND_SESSION for its command");
     }
-    if text.starts_with(sessions::NAME_PREFIX) {
+    if text.starts_with(NAME_PREFIX) {
         return Err("expected a session id, not a name; only `session break` accepts a name");
     }
     Ok(text.to_owned())

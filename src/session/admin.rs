@@ -8,7 +8,7 @@ use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
 
-use super::identity::{Found, Search};
+use crate::admin::identity::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::{to_failure, to_failure_of_force};
 use crate::cli::connection::Connection;
@@ -16,9 +16,7 @@ use crate::cli::output::Output;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::shell;
 use crate::cli::{duration, table};
-
-/// The prefix of a session's public name.
-pub(crate) const NAME_PREFIX: &str = "ses_";
+use crate::lock::session_id::NAME_PREFIX;
 
 /// The sessions to administer, and the credentials to use.
 #[derive(Debug, clap::Args)]
@@ -160,7 +158,11 @@ async fn read_table(client: &Client, args: &List) -> Result<Found, Error> {
 
 pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
     // Not checked by clap, which would print the value: it may be a secret session id.
-    if (args.name.as_ref()).is_some_and(|name| !name.starts_with(NAME_PREFIX)) {
+    if args
+        .name
+        .as_ref()
+        .is_some_and(|name| !name.starts_with(NAME_PREFIX))
+    {
         return Err(
             Failure::usage("expected a session name such as ses_7").hint(
                 "`evermind session list` prints the names; `evermind session close` takes an id",
