@@ -4,12 +4,9 @@
 mod archive;
 mod binary;
 mod components;
-mod files;
 mod image;
 mod npm;
-pub(crate) mod pgo;
 mod release;
-pub(crate) mod site;
 mod system;
 mod wheel;
 
@@ -20,8 +17,8 @@ use anyhow::{Result, ensure};
 
 use self::binary::{Arch, Binary, Profile};
 use self::release::Release;
-use crate::process;
 use crate::workspace::Workspace;
+use crate::{files, process, site};
 
 /// The required programs, and the command that installs each.
 const TOOLS: [(&str, &str); 9] = [

@@ -6,11 +6,14 @@ mod conformance;
 mod counts;
 mod dist;
 mod faults;
+mod files;
 mod fuzz;
 mod mutants;
+mod pgo;
 mod porcupine;
 mod process;
 mod sim;
+mod site;
 mod stages;
 mod tidy;
 mod workspace;
@@ -142,12 +145,12 @@ fn run(cli: &Cli) -> Result<bool> {
         }
         Command::Pgo => {
             let host = workspace.compiler("host")?;
-            let binary = dist::pgo::build(&workspace, &["build"], &host, &[])?;
+            let binary = pgo::build(&workspace, &["build"], &host, &[])?;
             println!("{}", binary.display());
             Ok(true)
         }
         Command::Site => {
-            let site = dist::site::build(&workspace)?;
+            let site = site::build(&workspace)?;
             println!("{}", site.join("index.html").display());
             Ok(true)
         }

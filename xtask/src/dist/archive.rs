@@ -4,8 +4,7 @@ use anyhow::Result;
 
 use super::binary::Binary;
 use super::release::{LICENCES, Release};
-use super::{files, site};
-use crate::process;
+use crate::{files, process, site};
 
 /// Packs the binary, the systemd unit, completions, man pages and documents.
 pub(super) fn build(release: &Release, binary: &Binary) -> Result<()> {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::pgo;
+use crate::pgo;
 use crate::workspace::Workspace;
 use crate::{process, tidy};
 

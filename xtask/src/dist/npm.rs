@@ -7,9 +7,8 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::binary::Binary;
-use super::files;
 use super::release::{LICENCES, Release};
-use crate::process;
+use crate::{files, process};
 
 const DIRECTORY: &str = "sdk/typescript";
 

@@ -7,9 +7,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::binary::Binary;
-use super::{components, files};
-use crate::process;
+use super::components;
 use crate::workspace::Workspace;
+use crate::{files, process};
 
 pub(super) const LICENCES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::binary::Binary;
+use super::components;
 use super::release::{LICENCES, Release};
-use super::{components, files};
-use crate::process;
+use crate::{files, process};
 
 const DOCUMENTS: &str = "usr/share/doc/evermind";
 

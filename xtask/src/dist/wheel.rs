@@ -3,9 +3,9 @@
 use anyhow::Result;
 
 use super::binary::Binary;
+use super::components;
 use super::release::{LICENCES, Release};
-use super::{components, files};
-use crate::process;
+use crate::{files, process};
 
 pub(super) fn build(release: &Release, binary: &Binary) -> Result<()> {
     let tree = release.work.join(format!("wheel-{}", binary.arch.name));

@@ -1,7 +1,7 @@
 //! The tools that checks need, and how to install them.
 
-use crate::dist::site;
 use crate::process;
+use crate::site;
 use crate::workspace::Workspace;
 
 /// A tool that a check needs.

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 use serde_json::Value;
 
-use crate::dist::site::{self, SUMMARY};
 use crate::process;
+use crate::site::{self, SUMMARY};
 use crate::stages::stage::{Extent, Found};
 use crate::workspace::Workspace;
 

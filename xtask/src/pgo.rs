@@ -71,7 +71,7 @@ fn build_with(
 }
 
 /// Passes `flags` to the compiler, in addition to the flags in `RUSTFLAGS`.
-pub(super) fn add_rustflags(cargo: &mut Command, flags: &[&str]) {
+pub(crate) fn add_rustflags(cargo: &mut Command, flags: &[&str]) {
     let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
     let mut all: Vec<_> = inherited.split_whitespace().collect();
     all.extend(flags);
