@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
+pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod lock_admin;
@@ -23,7 +24,6 @@ use axum::Router;
 use axum::routing::{MethodRouter, get};
 
 use self::cluster::{backup, bootstrap, names};
-use self::events::history;
 use self::read::{deadlocks, statistics};
 use crate::backend::Backend;
 use crate::request::state::AppState;

@@ -1,10 +1,7 @@
 //! Lock events.
 
-mod history;
-
 use serde::{Deserialize, Serialize};
 
-pub use self::history::{HistoryPage, HistoryRecord};
 use crate::metadata::Metadata;
 use crate::share::Share;
 use crate::string_enum::string_enum;

@@ -18,7 +18,7 @@ use crate::contract::query::{
     AuditQuery, BlockersQuery, DeadlocksQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery,
     WaitersQuery,
 };
-use crate::routes::events::history::contract::HistoryQuery;
+use crate::routes::history::contract::HistoryQuery;
 
 fn text() -> String {
     let mut text = document().to_pretty_json().unwrap();

@@ -1,7 +1,6 @@
 //! `GET /v1/events` and `/admin/events`: streams of lock events.
 
 mod encoding;
-pub(crate) mod history;
 
 use std::convert::Infallible;
 use std::future::ready;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::EndReason;
+use crate::events::EndReason;
 use crate::share::Share;
 
 /// One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
