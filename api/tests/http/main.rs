@@ -3,12 +3,15 @@
 
 mod admin;
 mod audit;
-#[path = "../../../fuzz/src/batches.rs"]
 mod batches;
+mod bootstrap;
+mod clusters;
 mod console;
 mod docs;
 mod documented;
 mod events;
+#[path = "../../../fuzz/src/batches.rs"]
+mod fuzzed_batches;
 mod keys;
 mod lock_admin;
 mod metrics;
@@ -17,6 +20,7 @@ mod nested_json;
 mod openapi;
 mod outcomes;
 mod read;
+mod regions;
 mod sessions;
 mod sharing;
 mod statistics;

@@ -2,14 +2,10 @@
 
 mod bad_bodies;
 mod bad_headers;
-mod batches;
-mod bootstrap;
-mod clusters;
 mod connection_limit;
 mod cors;
 mod disconnects;
 mod key_in_query;
 mod raw_http;
-mod regions;
 mod shutdown;
 mod timeouts;

@@ -266,7 +266,7 @@ async fn unusual_bodies_pass_the_checks_of_the_fuzz_target() {
         deep.as_bytes(),
         format!(r#"{{"key":"k","metadata":{{"a":{deep}}}}}"#).as_bytes(),
     ] {
-        crate::batches::check(&app, API_KEY, body).await;
+        crate::fuzzed_batches::check(&app, API_KEY, body).await;
     }
 }
 
