@@ -2,7 +2,7 @@
 //!
 //! The path of an operation:
 //!
-//! 1. [`Node`] submits it to the `operation_tracker`, which assigns an id. An operation of a
+//! 1. [`Node`] submits it to the `writer`, which assigns an id. An operation of a
 //!    tenant first waits for room in its identity's `lanes`.
 //! 2. The `proposer` sends it to the leader, locally or over the peer transport.
 //! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
@@ -298,7 +298,7 @@ impl Node {
         let inner = &self.inner;
         self.detach_waiting().await;
         inner.state.shutdown.begin();
-        inner.state.operations.lock().stop();
+        inner.state.writer.lock().stop();
         if let Err(error) = inner.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not shut down cleanly");
         }

@@ -33,7 +33,7 @@ use super::shared::leader_hint::LeaderHint;
 use super::shared::leader_liveness::Append;
 use super::shared::shutdown::StopReason;
 use super::state::NodeState;
-use super::writes::operation_tracker::Forwarded;
+use super::writes::writer::Forwarded;
 use crate::peer::auth::origin::is_plausible;
 use crate::peer::{
     AppendReplies, AppendRequests, Contact, EnrolReply, EnrolRequest, ForwardReply, HandlerError,
@@ -191,11 +191,7 @@ impl PeerHandler for Handler {
             let leader = self.state.leader();
             evermind_lock::mutant!(ForwardedDropped, one in 10: if matches!(leader, LeaderHint::Local { .. }) { return ForwardReply::Accepted; });
             if let LeaderHint::Local { term } = leader
-                && self
-                    .state
-                    .operations
-                    .forward(Forwarded { term, command })
-                    .await
+                && self.state.writer.forward(Forwarded { term, command }).await
             {
                 return ForwardReply::Accepted;
             }

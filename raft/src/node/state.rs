@@ -22,7 +22,7 @@ use super::shared::shutdown::Shutdown;
 use super::time::clock::Clocks;
 use super::time::cluster_clock::ClusterClock;
 use super::watch::LockEventLog;
-use super::writes::operation_tracker::{OperationTracker, ProposerQueue};
+use super::writes::writer::{ProposerQueue, Writer};
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
@@ -33,7 +33,7 @@ pub(crate) struct NodeState {
     pub(crate) incarnation: u64,
     pub(crate) table: StateMachineHandle,
     pub(crate) clock: ClusterClock,
-    pub(crate) operations: OperationTracker,
+    pub(crate) writer: Writer,
     pub(crate) peers: PeerDirectory,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) shutdown: Shutdown,
@@ -70,13 +70,13 @@ impl NodeState {
         table: StateMachineHandle,
         addresses: AddressBook,
     ) -> (Arc<Self>, ProposerQueue) {
-        let (operations, queue) = OperationTracker::new(id, incarnation, table.clone());
+        let (writer, queue) = Writer::new(id, incarnation, table.clone());
         let progress = table.progress();
         let state = Self {
             id,
             incarnation,
             clock: ClusterClock::new(clocks, progress.now_ms),
-            operations,
+            writer,
             peers: PeerDirectory::new(addresses),
             commit_notices: Arc::default(),
             shutdown: Shutdown::default(),
@@ -198,8 +198,7 @@ impl Observer for NodeState {
         self.members.send_if_modified(|changes| {
             std::mem::replace(changes, progress.member_changes) != progress.member_changes
         });
-        self.operations
-            .applied(batch, events, applied_index(&progress));
+        self.writer.applied(batch, events, applied_index(&progress));
         self.commit_notices
             .hurry(applied_index(&progress), |follower| {
                 // An event may complete a wait on any node.
@@ -230,6 +229,6 @@ impl Observer for NodeState {
         self.progressed(&progress);
         self.members.send_replace(progress.member_changes);
         evermind_lock::mutant!(SnapshotSettlesNothing: return);
-        self.operations.table_replaced(applied_index(&progress));
+        self.writer.table_replaced(applied_index(&progress));
     }
 }

@@ -18,7 +18,7 @@ use evermind_storage::data_dir::DiskHistory;
 
 use super::state::NodeState;
 use super::time::clock::SystemClocks;
-use super::writes::operation_tracker::ProposerQueue;
+use super::writes::writer::ProposerQueue;
 use crate::peer::{AddressBook, Identity};
 
 /// Returns node 1 in its first incarnation, with an empty table and no proposer.

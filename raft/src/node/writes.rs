@@ -5,6 +5,6 @@ mod inflight;
 pub(super) mod keep_alives;
 pub(super) mod lanes;
 pub(super) mod operation_handle;
-pub(super) mod operation_tracker;
 pub(super) mod operations;
 pub(super) mod proposer;
+pub(super) mod writer;

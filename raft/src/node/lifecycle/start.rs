@@ -33,8 +33,8 @@ use crate::node::shared::shutdown::{BackgroundTasks, Resources, SharedCheckpoint
 use crate::node::state::NodeState;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::lanes::Lanes;
-use crate::node::writes::operation_tracker::ProposerQueue;
 use crate::node::writes::proposer;
+use crate::node::writes::writer::ProposerQueue;
 use crate::node::{Inner, Node, tasks};
 use crate::peer::{self, AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
 

@@ -170,7 +170,7 @@ impl Acquisition {
                 Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
             };
             let (state, sequence) = (Arc::clone(operation.state()), operation.id().sequence);
-            let queued = poll_fn(|cx| state.operations.lock().poll_queued(sequence, cx));
+            let queued = poll_fn(|cx| state.writer.lock().poll_queued(sequence, cx));
             let answer = tokio::select! {
                 biased;
                 answer = operation.decision() => answer,

@@ -82,7 +82,7 @@ impl OperationHandle {
         let expires = state.clock.since_boot() + send_within.saturating_sub(waited);
         let (caller, answer) = oneshot::channel();
         let id = state
-            .operations
+            .writer
             .submit(action, permit, expires, caller, attachment)?;
         Ok(Self {
             state: Arc::clone(state),
@@ -133,7 +133,7 @@ impl OperationHandle {
         // it.
         let is_cancelled = self
             .state
-            .operations
+            .writer
             .lock()
             .cancel_unless_proposed(self.id.sequence);
         if is_cancelled {
@@ -152,7 +152,7 @@ impl OperationHandle {
     /// Cancels the operation and removes it from the lock's queue. Returns its result if that had
     /// just arrived.
     pub(crate) fn cancel(&mut self) -> Option<Answer> {
-        let wait = self.state.operations.lock().cancel(self.id.sequence);
+        let wait = self.state.writer.lock().cancel(self.id.sequence);
         self.left_queue = wait.is_some();
         evermind_lock::mutant!(DisconnectNotPropagated: let wait = None);
         if let Some(attachment) = wait {
@@ -166,7 +166,7 @@ impl OperationHandle {
     /// Submits the command that removes this acquire from its queue or releases its grant, as soon
     /// as the tenant's concurrency limit allows.
     pub(crate) fn abandon(&self, attachment: Attachment) {
-        let (operations, abandon) = (&self.state.operations, Action::Abandon(attachment));
+        let (operations, abandon) = (&self.state.writer, Action::Abandon(attachment));
         let Some(gate) = self.gate.clone().map(Gate::for_cancelling) else {
             return operations.submit_internal(abandon);
         };
@@ -181,7 +181,7 @@ impl OperationHandle {
         runtime.spawn(async move {
             // The command is needed even if the lane stays full.
             let permit = gate.enter(&state).await.unwrap_or_default();
-            state.operations.submit_admitted(abandon, permit);
+            state.writer.submit_admitted(abandon, permit);
         });
     }
 

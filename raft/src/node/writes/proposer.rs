@@ -13,7 +13,7 @@ use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 
 use super::inflight::{InflightLimit, InflightPermit};
-use super::operation_tracker::{Forwarded, ProposerQueue};
+use super::writer::{Forwarded, ProposerQueue};
 use crate::node::consensus::Raft;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
@@ -44,13 +44,13 @@ pub(crate) async fn run(
         sequences.clear();
         if matches!(state.leader(), LeaderHint::NotServing { .. }) {
             // This node will not see their decisions.
-            state.operations.abandon_cancelled();
+            state.writer.abandon_cancelled();
         }
 
         // 1. Decide what to wait for. Without open operations the sweep rests, so that an idle node
         //    does not wake up. While the in-flight limit is reached, new operations wait and form a
         //    batch.
-        let has_work = !rejected.is_empty() || state.operations.lock().needs_sweep();
+        let has_work = !rejected.is_empty() || state.writer.lock().needs_sweep();
         let is_full = matches!(state.leader(), LeaderHint::Local { .. }) && inflight.is_reached();
         if (has_work || is_full) && !sweeps {
             sweep.reset();
@@ -105,7 +105,7 @@ pub(crate) async fn run(
             continue;
         }
         let command = |sequence| {
-            let mut operations = state.operations.lock();
+            let mut operations = state.writer.lock();
             let is_wanted = resend || !operations.is_sent(sequence);
             is_wanted.then(|| operations.send(sequence, leader, state.clock.since_boot()))?
         };
@@ -120,13 +120,13 @@ pub(crate) async fn run(
                         let (state, permit) = (Arc::clone(&state), inflight.enter());
                         move |is_rejected: bool| {
                             if is_rejected {
-                                state.operations.lock().sending_rejected(sequence);
+                                state.writer.lock().sending_rejected(sequence);
                             }
                             drop(permit);
                         }
                     };
                     if !propose(&state, &raft, term, command, on_result).await {
-                        state.operations.lock().sending_rejected(sequence);
+                        state.writer.lock().sending_rejected(sequence);
                     }
                 }
                 LeaderHint::Remote { leader, .. } => {
@@ -144,7 +144,7 @@ pub(crate) async fn run(
 /// would otherwise grow while the in-flight limit is reached.
 fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
     while queue.unsent.try_recv().is_ok() {}
-    let mut operations = state.operations.lock();
+    let mut operations = state.writer.lock();
     operations.due(state.leader(), state.clock.since_boot())
 }
 
@@ -164,7 +164,7 @@ async fn propose_forwarded(
     let shared = Arc::clone(state);
     let on_result = move |is_rejected| {
         if is_rejected {
-            shared.operations.retry_forwarded(forwarded);
+            shared.writer.retry_forwarded(forwarded);
         }
         drop(permit);
     };
@@ -216,9 +216,9 @@ fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
         // the same delay.
         ForwardError::Late => {}
         ForwardError::NotLeader { .. } | ForwardError::Unreachable(_) | ForwardError::Busy => {
-            state.operations.lock().sending_rejected(sequence);
+            state.writer.lock().sending_rejected(sequence);
         }
-        ForwardError::Lost => state.operations.lock().sending_lost(sequence),
+        ForwardError::Lost => state.writer.lock().sending_lost(sequence),
     }
 }
 
@@ -274,14 +274,15 @@ mod tests {
         let (caller, _answer) = oneshot::channel();
         let action = Action::RevokeLicence(LicenceId(1));
         let expires = state.clock.since_boot() + Duration::from_secs(10);
-        let submitted =
-            (state.operations).submit(action, Permit::default(), expires, caller, |_| None);
+        let submitted = state
+            .writer
+            .submit(action, Permit::default(), expires, caller, |_| None);
         let sequence = submitted.unwrap().sequence;
         let leader = LeaderHint::Remote { leader: 2, term: 1 };
         let now = state.clock.since_boot();
-        let command = state.operations.lock().send(sequence, leader, now).unwrap();
+        let command = state.writer.lock().send(sequence, leader, now).unwrap();
         forward(&state, &peers, 2, sequence, &command);
         tokio::task::yield_now().await;
-        assert!(!state.operations.lock().is_sent(sequence), "it waits");
+        assert!(!state.writer.lock().is_sent(sequence), "it waits");
     }
 }

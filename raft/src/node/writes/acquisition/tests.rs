@@ -8,8 +8,8 @@ use super::*;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::testing;
 use crate::node::writes::lanes::Lanes;
-use crate::node::writes::operation_tracker::ProposerQueue;
 use crate::node::writes::operations::FollowUps;
+use crate::node::writes::writer::ProposerQueue;
 
 const WINDOW: Duration = Duration::from_mins(2);
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
@@ -106,7 +106,7 @@ fn id(sequence: u64) -> OpId {
 fn interrupted(ended: &Answer) -> (Arc<NodeState>, ProposerQueue, Acquisition) {
     let (state, queue) = testing::state();
     let acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
-    let mut operations = state.operations.lock();
+    let mut operations = state.writer.lock();
     operations.send(1, LEADER, state.clock.since_boot());
     operations.decided(id(1), &queued(), &mut FollowUps::default());
     operations.resolve(1, ended.clone());
@@ -127,16 +127,16 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
     let (state, _queue, mut acquisition) = interrupted(&Ok(detached()));
     // It shares the wait of a newer request with the same uuid and a longer window.
     let share = async {
-        while !state.operations.lock().has_open() {
+        while !state.writer.lock().has_open() {
             tokio::task::yield_now().await;
         }
-        let mut operations = state.operations.lock();
+        let mut operations = state.writer.lock();
         operations.send(2, LEADER, state.clock.since_boot());
         operations.decided(id(2), &queued(), &mut FollowUps::default());
     };
     let (answer, ()) = tokio::join!(acquisition.decision(), share);
     assert_eq!(answer, Ok(detached()));
-    assert!(state.operations.lock().has_open(), "it leaves the queue");
+    assert!(state.writer.lock().has_open(), "it leaves the queue");
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,15 +144,15 @@ async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
     let (state, _queue) = testing::state();
     let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
     let decide = |sequence, decision: &Decision| {
-        let mut operations = state.operations.lock();
+        let mut operations = state.writer.lock();
         operations.send(sequence, LEADER, state.clock.since_boot());
         operations.decided(id(sequence), decision, &mut FollowUps::default());
     };
     decide(1, &queued());
     // The snapshot has neither the wait nor its API key. It may cover a grant that has expired.
-    state.operations.table_replaced(9);
+    state.writer.table_replaced(9);
     let refuse_resume = async {
-        while !state.operations.lock().has_open() {
+        while !state.writer.lock().has_open() {
             tokio::task::yield_now().await;
         }
         let outcome = Outcome::Refused(Refusal::Unauthorized);
@@ -169,7 +169,7 @@ async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
     // No timer has moved, but the record of a repetition on another node may have expired.
     let resumed_at = state.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
-    let sent = state.operations.lock().send(1, LEADER, resumed_at);
+    let sent = state.writer.lock().send(1, LEADER, resumed_at);
     assert!(sent.is_none());
     assert_eq!(acquisition.decision().await, Err(NodeError::no_leader()));
 }
@@ -196,12 +196,15 @@ async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
     let deciding = tokio::spawn(async move { (acquisition.decision().await, acquisition) });
     tokio::task::yield_now().await;
     let began = tokio::time::Instant::now();
-    (state.operations.lock()).decided(id(1), &queued(), &mut FollowUps::default());
+    state
+        .writer
+        .lock()
+        .decided(id(1), &queued(), &mut FollowUps::default());
     let (answer, acquisition) = deciding.await.unwrap();
     assert_eq!((answer, began.elapsed()), (Ok(queued()), Duration::ZERO));
-    assert!(!state.operations.lock().has_open());
+    assert!(!state.writer.lock().has_open());
     drop(acquisition);
-    assert!(state.operations.lock().has_open(), "it leaves the queue");
+    assert!(state.writer.lock().has_open(), "it leaves the queue");
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,7 +222,10 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
         let mut acquisition = Acquisition::start(&state, acquire, resource(), gate.clone());
         let log_index = 3;
         let granted = Decision { log_index, outcome };
-        (state.operations.lock()).decided(id(1), &granted, &mut FollowUps::default());
+        state
+            .writer
+            .lock()
+            .decided(id(1), &granted, &mut FollowUps::default());
         if is_grant_seen {
             acquisition.decision().await.unwrap();
         }
@@ -227,9 +233,9 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
         let permits: Vec<_> = std::iter::from_fn(|| lane.try_enter()).collect();
         drop(acquisition);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(!state.operations.lock().has_open(), "the lane is full");
+        assert!(!state.writer.lock().has_open(), "the lane is full");
         drop(permits);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(state.operations.lock().has_open(), "it releases the grant");
+        assert!(state.writer.lock().has_open(), "it releases the grant");
     }
 }

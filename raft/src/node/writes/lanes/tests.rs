@@ -55,7 +55,7 @@ fn poll(acquisitions: &mut [Acquisition]) {
 
 /// Sends the operations that are due, as the proposer does. Returns their sequence numbers.
 fn send(state: &NodeState) -> Vec<u64> {
-    let (mut operations, now) = (state.operations.lock(), Duration::ZERO);
+    let (mut operations, now) = (state.writer.lock(), Duration::ZERO);
     let due = operations.due(LEADER, now);
     for sequence in &due {
         operations.send(*sequence, LEADER, now);
@@ -74,7 +74,10 @@ fn decide(state: &NodeState, sequences: &[u64], outcome: &Outcome) {
             log_index: sequence,
             outcome: outcome.clone(),
         };
-        (state.operations.lock()).decided(id, &decision, &mut FollowUps::default());
+        state
+            .writer
+            .lock()
+            .decided(id, &decision, &mut FollowUps::default());
     }
 }
 
@@ -124,8 +127,8 @@ async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
     decide(&state, &[1], &Outcome::Queued);
     assert_eq!(room(), 1);
     // The other three were lost.
-    assert!(state.operations.lock().needs_sweep());
-    state.operations.lock().due(LEADER, Duration::from_secs(1));
+    assert!(state.writer.lock().needs_sweep());
+    state.writer.lock().due(LEADER, Duration::from_secs(1));
     assert_eq!(room(), 4);
 }
 

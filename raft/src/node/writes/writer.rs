@@ -24,7 +24,7 @@ pub(crate) struct Forwarded {
     pub(crate) command: Command,
 }
 
-pub(crate) struct OperationTracker {
+pub(crate) struct Writer {
     node: NodeId,
     table: StateMachineHandle,
     operations: Mutex<Operations>,
@@ -45,7 +45,7 @@ pub(crate) struct ProposerQueue {
     pub(crate) rejected: mpsc::UnboundedReceiver<Forwarded>,
 }
 
-impl OperationTracker {
+impl Writer {
     pub(crate) fn new(
         node: NodeId,
         incarnation: u64,
