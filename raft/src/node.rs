@@ -66,7 +66,6 @@ use self::shared::shutdown::Resources;
 use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
 use self::writes::lanes::{Lanes, forcing_tenant};
-use self::writes::operation_handle::OperationHandle;
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
@@ -106,7 +105,7 @@ impl Node {
             key: acquire.claim.keys.first().clone(),
         };
         let gate = (self.inner.lanes).for_acquire(identity, acquire.claim.keys.count());
-        Acquisition::start(&self.inner.state, acquire, resource, gate)
+        Acquisition::start(&self.inner.state.writer, acquire, resource, gate)
     }
 
     /// Replicates any action except an acquire, and returns the state machine's result. Once
@@ -151,7 +150,7 @@ impl Node {
         if let Some(identity) = forcing_tenant(&action).cloned() {
             return Box::pin(self.decide_for(&identity, action)).await;
         }
-        OperationHandle::decide(state, action).await
+        state.writer.decide(action).await
     }
 
     /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
@@ -171,7 +170,7 @@ impl Node {
         let permit = match gate.try_enter() {
             Some(permit) => permit,
             // Boxed, so that the usual path has a small future.
-            None => Box::pin(gate.enter(state)).await?,
+            None => Box::pin(state.writer.admit(gate)).await?,
         };
         if let Action::Session(command) = &action
             && command.step == SessionStep::KeepAlive
@@ -180,9 +179,7 @@ impl Node {
             let keep_alives = &self.inner.keep_alives;
             return (keep_alives.keep(command.caller, command.id, permit, own)).await;
         }
-        OperationHandle::submit(state, action, permit, Duration::ZERO, None, |_| None)?
-            .decision()
-            .await
+        state.writer.decide_admitted(action, permit).await
     }
 
     /// Returns `true` if clients should send their session keep-alives to another node: this node
@@ -312,6 +309,6 @@ impl Node {
             incarnation: state.incarnation,
         };
         // Ordered after everything that this node has sent, including its last client disconnects.
-        let _ = timeout(DETACH_MAX, OperationHandle::decide(state, action)).await;
+        let _ = timeout(DETACH_MAX, state.writer.decide(action)).await;
     }
 }

@@ -1,16 +1,14 @@
 //! The state that the parts of a node share. It exists before consensus starts.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{LastEntry, SharedHistory};
-use evermind_lock::command::{Command, NodeId};
+use evermind_lock::command::NodeId;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Event, Outcome};
 use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineHandle};
-use evermind_storage::types::Proposal;
 use tokio::sync::{Notify, watch};
 
 use super::handle::metrics::Counters;
@@ -23,7 +21,6 @@ use super::time::clock::Clocks;
 use super::time::cluster_clock::ClusterClock;
 use super::watch::LockEventLog;
 use super::writes::writer::{ProposerQueue, Writer};
-use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, CommitNotices};
 
@@ -32,8 +29,8 @@ pub(crate) struct NodeState {
     /// Number of times that a node has started on this data directory.
     pub(crate) incarnation: u64,
     pub(crate) table: StateMachineHandle,
-    pub(crate) clock: ClusterClock,
-    pub(crate) writer: Writer,
+    pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) writer: Arc<Writer>,
     pub(crate) peers: PeerDirectory,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) shutdown: Shutdown,
@@ -58,8 +55,6 @@ pub(crate) struct NodeState {
     pub(crate) statistics: Arc<SharedStatistics>,
     pub(crate) history: Arc<SharedHistory>,
     pub(crate) counters: Counters,
-    /// True once this node has applied everything that was committed when it started.
-    has_replayed: AtomicBool,
 }
 
 impl NodeState {
@@ -70,18 +65,26 @@ impl NodeState {
         table: StateMachineHandle,
         addresses: AddressBook,
     ) -> (Arc<Self>, ProposerQueue) {
-        let (writer, queue) = Writer::new(id, incarnation, table.clone());
         let progress = table.progress();
+        let clock = Arc::new(ClusterClock::new(clocks, progress.now_ms));
+        let leader = watch::Sender::new(LeaderHint::None);
+        let (writer, queue) = Writer::new(
+            id,
+            incarnation,
+            table.clone(),
+            Arc::clone(&clock),
+            leader.clone(),
+        );
         let state = Self {
             id,
             incarnation,
-            clock: ClusterClock::new(clocks, progress.now_ms),
+            clock,
             writer,
             peers: PeerDirectory::new(addresses),
             commit_notices: Arc::default(),
             shutdown: Shutdown::default(),
             deadline: DeadlineWaker::new(progress.next_deadline_ms),
-            leader: watch::Sender::new(LeaderHint::None),
+            leader,
             leader_liveness: LeaderLiveness::default(),
             leader_transfer: Notify::new(),
             unreachable_leader: watch::Sender::default(),
@@ -95,7 +98,6 @@ impl NodeState {
             statistics: Arc::new(SharedStatistics::new(progress.now_ms)),
             history: Arc::new(SharedHistory::new(last_entry(&progress))),
             counters: Counters::default(),
-            has_replayed: AtomicBool::new(false),
             table,
         };
         (Arc::new(state), queue)
@@ -124,36 +126,11 @@ impl NodeState {
         *self.applied.borrow()
     }
 
-    /// Timestamps a command with cluster time. `None` if this node is not the leader of `term`.
-    pub(crate) fn stamped(&self, term: u64, command: Command) -> Option<Proposal> {
-        self.clock.stamp(term).map(|stamp| Proposal {
-            stamp,
-            command: Arc::new(command),
-        })
-    }
-
     /// Records that this node has finished replaying its log after startup. Entries applied from
     /// now on are recent, so their timestamps can be used to estimate the current time.
     pub(crate) fn caught_up(&self) {
         self.clock.caught_up(self.table.read(LockTable::wall_ms));
-        self.has_replayed.store(true, Ordering::Release);
-    }
-
-    /// Checks that the cluster version is at least `needed`.
-    ///
-    /// # Errors
-    /// [`NodeError::NotUpgraded`] if it is lower. While this node replays the log, the upgrade may
-    /// be in a later entry, so the error is [`NodeError::NoLeader`], which clients retry.
-    pub(crate) fn require_cluster_version(&self, needed: u8) -> Result<(), NodeError> {
-        // Read first: the replay may finish after the table is read.
-        let has_replayed = self.has_replayed.load(Ordering::Acquire);
-        if self.table.read(LockTable::cluster_version) >= needed {
-            Ok(())
-        } else if has_replayed {
-            Err(NodeError::NotUpgraded)
-        } else {
-            Err(NodeError::no_leader())
-        }
+        self.writer.caught_up();
     }
 
     fn progressed(&self, progress: &Progress) {

@@ -18,7 +18,7 @@ use evermind_storage::data_dir::DiskHistory;
 
 use super::state::NodeState;
 use super::time::clock::SystemClocks;
-use super::writes::writer::ProposerQueue;
+use super::writes::writer::{ProposerQueue, Writer};
 use crate::peer::{AddressBook, Identity};
 
 /// Returns node 1 in its first incarnation, with an empty table and no proposer.
@@ -26,6 +26,12 @@ pub(super) fn state() -> (Arc<NodeState>, ProposerQueue) {
     let dir = tempfile::tempdir().expect("a directory");
     let table = state_machine(dir.path()).handle();
     NodeState::new(1, 1, Arc::new(SystemClocks), table, AddressBook::default())
+}
+
+/// Returns the writer of the node in [`state`].
+pub(super) fn writer() -> (Arc<Writer>, ProposerQueue) {
+    let (state, queue) = state();
+    (Arc::clone(&state.writer), queue)
 }
 
 pub(super) fn state_machine(dir: &Path) -> StateMachine {

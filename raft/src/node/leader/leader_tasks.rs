@@ -221,7 +221,7 @@ impl LeaderTasks {
             }
             then();
         };
-        propose(&self.state, &self.raft, term, command, on_result).await
+        propose(&self.state.clock, &self.raft, term, command, on_result).await
     }
 
     /// Proposes the plan of the bootstrap, unless it is applied. Returns `true` if it is applied, or

@@ -62,7 +62,7 @@ async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) 
             operation: None,
             action: Action::RewindDate(clock_ms),
         };
-        propose(state, raft, term, command, |_| {}).await;
+        propose(&state.clock, raft, term, command, |_| {}).await;
         // Leaves time to apply the entry.
         return sleep(PAUSE_MAX).await;
     };

@@ -152,7 +152,7 @@ impl Node {
 
         Ok(Node {
             inner: Arc::new(Inner {
-                keep_alives: KeepAlives::start(Arc::clone(&state)),
+                keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
                 lanes: Lanes::new(timing.lane_scale),
                 state,
                 raft,
@@ -286,7 +286,12 @@ fn start_cluster_tasks(
     queue: ProposerQueue,
     bootstrap: Bootstrap,
 ) {
-    let proposer = proposer::run(Arc::clone(&state), raft.clone(), peers.clone(), queue);
+    let proposer = proposer::run(
+        Arc::clone(&state.writer),
+        raft.clone(),
+        peers.clone(),
+        queue,
+    );
     background.spawn(proposer);
     let members::Terms {
         timing, preference, ..

@@ -356,7 +356,7 @@ impl Leader<'_> {
         let on_result = move |is_rejected| {
             let _ = applied.send(is_rejected);
         };
-        if !propose(self.state, self.raft, self.term, command, on_result).await {
+        if !propose(&self.state.clock, self.raft, self.term, command, on_result).await {
             return Err(CANNOT_WRITE.to_owned());
         }
         match timeout(APPLIED_WITHIN, result).await {

@@ -11,7 +11,6 @@ use evermind_lock::table::LockTable;
 use tokio::time::sleep;
 
 use crate::node::state::NodeState;
-use crate::node::writes::operation_handle::OperationHandle;
 use crate::peer::{PeerEndpoint, host_of};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -36,7 +35,7 @@ pub(crate) async fn run(state: Arc<NodeState>, endpoint: Arc<PeerEndpoint>, name
         let is_certified = certificate.is_none_or(|names| names.covers(name.as_str()));
         if is_certified && state.table.read(|table| is_free(table, node, &name)) {
             let name = name.clone();
-            let _ = OperationHandle::decide(&state, Action::NameMember { node, name }).await;
+            let _ = state.writer.decide(Action::NameMember { node, name }).await;
             sleep(RETRY_AFTER).await;
         } else if members.changed().await.is_err() {
             return;

@@ -15,7 +15,7 @@ use crate::api::NodeError;
 use crate::node::consensus::Raft;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::state::NodeState;
-use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
+use crate::node::writes::writer::LEADER_WAIT_MAX;
 use crate::peer::PeerClient;
 
 const RETRY_AFTER: Duration = Duration::from_millis(20);

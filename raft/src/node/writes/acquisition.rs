@@ -16,10 +16,9 @@ use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
 use super::lanes::{Gate, Permit};
-use super::operation_handle::OperationHandle;
 use super::operations::Answer;
+use super::writer::{Submitted, Writer};
 use crate::api::NodeError;
-use crate::node::state::NodeState;
 
 /// The first cluster version that supports lock options and descriptions.
 const DETAILED: u8 = 2;
@@ -27,6 +26,9 @@ const DETAILED: u8 = 2;
 /// An acquire request in progress. Dropping it before [`Acquisition::delivered`] is called removes
 /// the request from the lock's queue, or releases the lock if it was already granted.
 pub struct Acquisition {
+    writer: Arc<Writer>,
+    /// The tenant's concurrency limit, which also applies to cancelling the acquire.
+    gate: Gate,
     stage: Stage,
     resource: Resource,
     holder: Holder,
@@ -38,29 +40,16 @@ pub struct Acquisition {
 enum Stage {
     /// The request was refused before it was submitted.
     Refused(NodeError),
-    /// The identity (tenant) is at its limit of acquires in progress. The future waits for
-    /// capacity, and then submits the request.
-    Admitting(BoxFuture<'static, Result<OperationHandle, NodeError>>),
+    /// The tenant is at its limit of acquires in progress. The future waits for capacity.
+    Admitting(BoxFuture<'static, Result<(Acquire, Permit), NodeError>>),
     Open {
-        operation: OperationHandle,
+        operation: Submitted,
         /// If the acquire was requeued, the result with which its previous attempt ended.
         before: Option<Answer>,
     },
     /// Granted, but not yet delivered to the client.
-    Granted(OperationHandle),
+    Granted(OpId),
     Ended,
-}
-
-impl Stage {
-    fn submitted(submitted: Result<OperationHandle, NodeError>) -> Self {
-        match submitted {
-            Ok(operation) => Self::Open {
-                operation,
-                before: None,
-            },
-            Err(error) => Self::Refused(error),
-        }
-    }
 }
 
 impl Acquisition {
@@ -68,22 +57,24 @@ impl Acquisition {
     /// version is below 2, the acquire's description is discarded, and an acquire with lock options
     /// is refused.
     pub(crate) fn start(
-        state: &Arc<NodeState>,
+        writer: &Arc<Writer>,
         mut acquire: Acquire,
         resource: Resource,
         gate: Gate,
     ) -> Self {
         let mut refusal = None;
         if !acquire.claim.is_plain() {
-            match state.require_cluster_version(DETAILED) {
+            match writer.require_cluster_version(DETAILED) {
                 Err(NodeError::NotUpgraded) if !acquire.claim.has_options() => {
                     acquire.claim.description = Description::default();
                 }
                 checked => refusal = checked.err(),
             }
         }
-        let since = state.clock.since_boot();
+        let since = writer.clock.since_boot();
         let mut acquisition = Self {
+            writer: Arc::clone(writer),
+            gate,
             stage: Stage::Ended,
             reports_queued: false,
             resource,
@@ -93,35 +84,36 @@ impl Acquisition {
                 since,
             }),
         };
+        acquisition.stage = if let Some(error) = refusal {
+            Stage::Refused(error)
+        } else if let Some(permit) = acquisition.gate.try_enter() {
+            acquisition.submit(acquire, permit)
+        } else {
+            let writer = Arc::clone(writer);
+            let gate = acquisition.gate.clone();
+            Stage::Admitting(Box::pin(
+                async move { Ok((acquire, writer.admit(gate).await?)) },
+            ))
+        };
+        acquisition
+    }
+
+    fn submit(&self, acquire: Acquire, permit: Permit) -> Stage {
         let window = Duration::from_millis(acquire.window_ms);
         let is_idempotent = acquire.idempotency.is_some();
         let send_within = is_idempotent.then_some(SEND_IDEMPOTENT_WITHIN);
-        if let Some(error) = refusal {
-            acquisition.stage = Stage::Refused(error);
-            return acquisition;
+        let action = Action::Acquire(acquire);
+        let attachment = |id| Some(self.attachment(id));
+        match self
+            .writer
+            .submit(action, permit, window, send_within, attachment)
+        {
+            Ok(operation) => Stage::Open {
+                operation,
+                before: None,
+            },
+            Err(error) => Stage::Refused(error),
         }
-        let (resource, holder) = (acquisition.resource.clone(), acquire.holder.clone());
-        let submit = move |state: &Arc<NodeState>, permit, gate| {
-            let attachment = |operation| {
-                Some(Attachment {
-                    operation,
-                    resource,
-                    holder,
-                })
-            };
-            let action = Action::Acquire(acquire);
-            OperationHandle::submit(state, action, permit, window, send_within, attachment)
-                .map(|operation| operation.leaving_through(gate))
-        };
-        acquisition.stage = if let Some(permit) = gate.try_enter() {
-            Stage::submitted(submit(state, permit, gate))
-        } else {
-            let state = Arc::clone(state);
-            Stage::Admitting(Box::pin(async move {
-                submit(&state, gate.clone().enter(&state).await?, gate)
-            }))
-        };
-        acquisition
     }
 
     fn attachment(&self, operation: OpId) -> Attachment {
@@ -135,15 +127,18 @@ impl Acquisition {
     /// Resubmits an acquire that the leader dropped from a lock's queue. `answer` is the result of
     /// the dropped attempt. Returns `None` unless [`Resumable::resume`] allows a resubmission and
     /// the resubmission succeeds.
-    fn resume(&self, state: &Arc<NodeState>, answer: &Answer) -> Option<OperationHandle> {
+    fn resume(&self, answer: &Answer) -> Option<Submitted> {
         let resumable = self.resumable.as_ref()?;
-        let waited = state.clock.since_boot().saturating_sub(resumable.since);
+        let now = self.writer.clock.since_boot();
+        let waited = now.saturating_sub(resumable.since);
         let (resume, rest) = resumable.resume(answer, waited)?;
         let is_idempotent = resume.acquire.idempotency.is_some();
         let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
         let action = Action::Resume(resume);
-        let (permit, attachment) = (Permit::default(), |id| Some(self.attachment(id)));
-        OperationHandle::submit(state, action, permit, rest, send_within, attachment).ok()
+        let attachment = |id| Some(self.attachment(id));
+        self.writer
+            .submit(action, Permit::default(), rest, send_within, attachment)
+            .ok()
     }
 
     /// Makes [`decision`](Self::decision) also return when the request joins the lock's queue, with
@@ -162,31 +157,42 @@ impl Acquisition {
         let answer = loop {
             let (operation, before) = match &mut self.stage {
                 Stage::Open { operation, before } => (operation, before),
-                Stage::Admitting(submitting) => {
-                    self.stage = Stage::submitted(submitting.await);
+                Stage::Admitting(admitting) => {
+                    let admitted = admitting.await;
+                    self.stage = match admitted {
+                        Ok((acquire, permit)) => self.submit(acquire, permit),
+                        Err(error) => Stage::Refused(error),
+                    };
                     continue;
                 }
                 Stage::Refused(error) => return Err(error.clone()),
                 Stage::Granted(..) | Stage::Ended => return Err(NodeError::Unknown),
             };
-            let (state, sequence) = (Arc::clone(operation.state()), operation.id().sequence);
-            let queued = poll_fn(|cx| state.writer.lock().poll_queued(sequence, cx));
+            let writer = &self.writer;
+            let id = operation.id;
+            let queued = poll_fn(|cx| writer.lock().poll_queued(id.sequence, cx));
             let answer = tokio::select! {
                 biased;
-                answer = operation.decision() => answer,
+                answer = writer.answer(operation) => answer,
                 log_index = queued, if self.reports_queued => {
                     let outcome = Outcome::Queued;
                     return Ok(Decision { log_index, outcome });
                 }
             };
+            let left_queue = answer.is_none() && writer.cancel_acquire(id, &self.gate);
+            let answer = answer.unwrap_or_else(|| operation.close(NodeError::Unknown));
+            let had_no_effect = match &answer {
+                Err(NodeError::Unknown) => left_queue,
+                other => other.is_err(),
+            };
             // A resume without effect keeps the earlier outcome of the wait. Its own error,
             // "nothing was done", would be false for the wait.
-            if (operation.had_no_effect(&answer) || hides_unknown(&answer, before.as_ref()))
+            if (had_no_effect || hides_unknown(&answer, before.as_ref()))
                 && let Some(before) = before.take()
             {
                 break before;
             }
-            match self.resume(&state, &answer) {
+            match self.resume(&answer) {
                 Some(operation) => {
                     self.stage = Stage::Open {
                         operation,
@@ -205,7 +211,7 @@ impl Acquisition {
         {
             // A retried request gets the grant of the original, which may have another uuid.
             self.holder = granted.holder.clone();
-            self.stage = Stage::Granted(operation);
+            self.stage = Stage::Granted(operation.id);
         }
         answer
     }
@@ -218,26 +224,20 @@ impl Acquisition {
 
 impl Drop for Acquisition {
     fn drop(&mut self) {
-        let operation = match std::mem::replace(&mut self.stage, Stage::Ended) {
+        let id = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Refused(_) | Stage::Admitting(_) | Stage::Ended => return,
             Stage::Open { mut operation, .. } => {
-                let answer = operation.cancel();
-                let is_granted = matches!(
-                    answer,
-                    Some(Ok(Decision {
-                        outcome: Outcome::Granted(_),
-                        ..
-                    }))
-                );
-                if !is_granted {
+                self.writer.cancel_acquire(operation.id, &self.gate);
+                let answer = operation.close(NodeError::Unknown);
+                if !answer.is_ok_and(|decision| matches!(decision.outcome, Outcome::Granted(_))) {
                     return;
                 }
-                operation
+                operation.id
             }
-            Stage::Granted(operation) => operation,
+            Stage::Granted(id) => id,
         };
         // The lock was granted, and its client disconnected before it could read that. Without this
         // the lock would stay held until its lease expires.
-        operation.abandon(self.attachment(operation.id()));
+        self.writer.abandon(self.attachment(id), &self.gate);
     }
 }

@@ -14,10 +14,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::lanes::Permit;
-use super::operation_handle::OperationHandle;
 use super::operations::Answer;
+use super::writer::Writer;
 use crate::api::NodeError;
-use crate::node::state::NodeState;
 use crate::shares::{RESERVED_SLOTS, has_room};
 
 /// Minimum interval between two batches of session keep-alives.
@@ -40,7 +39,7 @@ pub(crate) struct KeepAlives {
 }
 
 impl KeepAlives {
-    pub(crate) fn start(state: Arc<NodeState>) -> Self {
+    pub(crate) fn start(writer: Arc<Writer>) -> Self {
         let (queue, mut requests) = mpsc::channel(QUEUED_MAX);
         let is_busy = Arc::new(AtomicBool::new(false));
         let busy = Arc::clone(&is_busy);
@@ -53,7 +52,7 @@ impl KeepAlives {
             {
                 busy.store(batch.len() >= BUSY_BATCH, Ordering::Relaxed);
                 // A lost batch must not delay the next one. Each finishes within 10 s.
-                tokio::spawn(decide(Arc::clone(&state), std::mem::take(&mut batch)));
+                tokio::spawn(decide(Arc::clone(&writer), std::mem::take(&mut batch)));
                 sleep(BATCH_EVERY).await;
             }
         });
@@ -87,9 +86,9 @@ impl KeepAlives {
     }
 }
 
-async fn decide(state: Arc<NodeState>, batch: Vec<Request>) {
+async fn decide(writer: Arc<Writer>, batch: Vec<Request>) {
     let (sessions, callers): (_, Vec<_>) = batch.into_iter().unzip();
-    let answer = OperationHandle::decide(&state, Action::KeepSessions(sessions)).await;
+    let answer = writer.decide(Action::KeepSessions(sessions)).await;
     for (place, (caller, _permit)) in callers.into_iter().enumerate() {
         let _ = caller.send(match &answer {
             Ok(Decision {

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::{Command, NodeId};
-use evermind_storage::types::{ProposalResponder, TypeConfig};
+use evermind_storage::types::{Proposal, ProposalResponder, TypeConfig};
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 
 use super::inflight::{InflightLimit, InflightPermit};
-use super::writer::{Forwarded, ProposerQueue};
+use super::writer::{Forwarded, ProposerQueue, Writer};
 use crate::node::consensus::Raft;
 use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
+use crate::node::time::cluster_clock::ClusterClock;
 use crate::peer::{ForwardError, PeerClient};
 
 /// Interval for resending operations that timed out or were rejected. Rejections are temporary: a
@@ -27,12 +27,12 @@ const SWEEP_EVERY: Duration = Duration::from_millis(25);
 const BATCH_MAX: usize = 1024;
 
 pub(crate) async fn run(
-    state: Arc<NodeState>,
+    writer: Arc<Writer>,
     raft: Raft,
     peers: PeerClient,
     mut queue: ProposerQueue,
 ) {
-    let mut leader_changes = state.leader.subscribe();
+    let mut leader_changes = writer.leader.subscribe();
     let mut sweep = tokio::time::interval(SWEEP_EVERY);
     sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let inflight = Arc::new(InflightLimit::default());
@@ -42,16 +42,16 @@ pub(crate) async fn run(
     let mut sweeps = true;
     loop {
         sequences.clear();
-        if matches!(state.leader(), LeaderHint::NotServing { .. }) {
+        if matches!(writer.leader(), LeaderHint::NotServing { .. }) {
             // This node will not see their decisions.
-            state.writer.abandon_cancelled();
+            writer.abandon_cancelled();
         }
 
         // 1. Decide what to wait for. Without open operations the sweep rests, so that an idle node
         //    does not wake up. While the in-flight limit is reached, new operations wait and form a
         //    batch.
-        let has_work = !rejected.is_empty() || state.writer.lock().needs_sweep();
-        let is_full = matches!(state.leader(), LeaderHint::Local { .. }) && inflight.is_reached();
+        let has_work = !rejected.is_empty() || writer.lock().needs_sweep();
+        let is_full = matches!(writer.leader(), LeaderHint::Local { .. }) && inflight.is_reached();
         if (has_work || is_full) && !sweeps {
             sweep.reset();
         }
@@ -77,13 +77,13 @@ pub(crate) async fn run(
             count = queue.rejected.recv_many(&mut rejected, BATCH_MAX) => if count == 0 { return },
             _ = sweep.tick(), if sweeps => {
                 forwarded.append(&mut rejected);
-                sequences = due(&state, &mut queue);
+                sequences = due(&writer, &mut queue);
             }
             changed = leader_changes.changed() => {
                 if changed.is_err() {
                     return;
                 }
-                sequences = due(&state, &mut queue);
+                sequences = due(&writer, &mut queue);
             }
         }
         if !resend {
@@ -98,16 +98,16 @@ pub(crate) async fn run(
 
         // 3. Send them to the current leader.
         for command in forwarded.drain(..) {
-            propose_forwarded(&state, &raft, command, inflight.enter()).await;
+            propose_forwarded(&writer, &raft, command, inflight.enter()).await;
         }
-        let leader = state.leader();
+        let leader = writer.leader();
         if sequences.is_empty() || leader == LeaderHint::None {
             continue;
         }
         let command = |sequence| {
-            let mut operations = state.writer.lock();
+            let mut operations = writer.lock();
             let is_wanted = resend || !operations.is_sent(sequence);
-            is_wanted.then(|| operations.send(sequence, leader, state.clock.since_boot()))?
+            is_wanted.then(|| operations.send(sequence, leader, writer.clock.since_boot()))?
         };
         for &sequence in &sequences {
             let Some(command) = command(sequence) else {
@@ -117,20 +117,21 @@ pub(crate) async fn run(
                 LeaderHint::None => unreachable!("commands are sent only when a leader is known"),
                 LeaderHint::Local { term } => {
                     let on_result = {
-                        let (state, permit) = (Arc::clone(&state), inflight.enter());
+                        let writer = Arc::clone(&writer);
+                        let permit = inflight.enter();
                         move |is_rejected: bool| {
                             if is_rejected {
-                                state.writer.lock().sending_rejected(sequence);
+                                writer.lock().sending_rejected(sequence);
                             }
                             drop(permit);
                         }
                     };
-                    if !propose(&state, &raft, term, command, on_result).await {
-                        state.writer.lock().sending_rejected(sequence);
+                    if !propose(&writer.clock, &raft, term, command, on_result).await {
+                        writer.lock().sending_rejected(sequence);
                     }
                 }
                 LeaderHint::Remote { leader, .. } => {
-                    forward(&state, &peers, leader, sequence, &command);
+                    forward(&writer, &peers, leader, sequence, &command);
                 }
                 LeaderHint::NotServing { leader, .. } => {
                     forward_without_reply(&peers, leader, command);
@@ -142,33 +143,33 @@ pub(crate) async fn run(
 
 /// Returns the operations to send or resend now. Also drains the queue of new operations, which
 /// would otherwise grow while the in-flight limit is reached.
-fn due(state: &NodeState, queue: &mut ProposerQueue) -> Vec<u64> {
+fn due(writer: &Writer, queue: &mut ProposerQueue) -> Vec<u64> {
     while queue.unsent.try_recv().is_ok() {}
-    let mut operations = state.writer.lock();
-    operations.due(state.leader(), state.clock.since_boot())
+    let mut operations = writer.lock();
+    operations.due(writer.leader(), writer.clock.since_boot())
 }
 
 /// Proposes a command forwarded by another node. Drops the command if this node is no longer the
 /// leader of the term in which it accepted the command. The other node then resends the command to
 /// the new leader.
 async fn propose_forwarded(
-    state: &Arc<NodeState>,
+    writer: &Arc<Writer>,
     raft: &Raft,
     forwarded: Forwarded,
     permit: InflightPermit,
 ) {
     let Forwarded { term, command } = forwarded.clone();
-    if state.leader() != (LeaderHint::Local { term }) {
+    if writer.leader() != (LeaderHint::Local { term }) {
         return;
     }
-    let shared = Arc::clone(state);
+    let shared = Arc::clone(writer);
     let on_result = move |is_rejected| {
         if is_rejected {
-            shared.writer.retry_forwarded(forwarded);
+            shared.retry_forwarded(forwarded);
         }
         drop(permit);
     };
-    propose(state, raft, term, command, on_result).await;
+    propose(&writer.clock, raft, term, command, on_result).await;
 }
 
 /// Timestamps and proposes a command. Returns `false` if it is certainly not in the log.
@@ -176,14 +177,18 @@ async fn propose_forwarded(
 /// `on_result` is called when the proposal finishes, with `true` if Raft rejected it. It is not
 /// called if Raft stops.
 pub(crate) async fn propose(
-    state: &NodeState,
+    clock: &ClusterClock,
     raft: &Raft,
     term: u64,
     command: Command,
     on_result: impl FnOnce(bool) + Send + 'static,
 ) -> bool {
-    let Some(proposal) = state.stamped(term, command) else {
+    let Some(stamp) = clock.stamp(term) else {
         return false;
+    };
+    let proposal = Proposal {
+        stamp,
+        command: Arc::new(command),
     };
     let responder = ProposalResponder::new(move |result: ClientWriteResult<TypeConfig>| {
         // Any other error means that leadership is lost, and the leader hint will change.
@@ -195,30 +200,30 @@ pub(crate) async fn propose(
 }
 
 fn forward(
-    state: &Arc<NodeState>,
+    writer: &Arc<Writer>,
     peers: &PeerClient,
     leader: NodeId,
     sequence: u64,
     command: &Command,
 ) {
     let on_failure = {
-        let state = Arc::clone(state);
-        move |error| not_forwarded(&state, sequence, &error)
+        let writer = Arc::clone(writer);
+        move |error| not_forwarded(&writer, sequence, &error)
     };
     if let Err(error) = peers.forward_now(leader, command, on_failure) {
-        not_forwarded(state, sequence, &error);
+        not_forwarded(writer, sequence, &error);
     }
 }
 
-fn not_forwarded(state: &NodeState, sequence: u64, error: &ForwardError) {
+fn not_forwarded(writer: &Writer, sequence: u64, error: &ForwardError) {
     match error {
         // A late command is resent when its decision is overdue. An immediate resend would suffer
         // the same delay.
         ForwardError::Late => {}
         ForwardError::NotLeader { .. } | ForwardError::Unreachable(_) | ForwardError::Busy => {
-            state.writer.lock().sending_rejected(sequence);
+            writer.lock().sending_rejected(sequence);
         }
-        ForwardError::Lost => state.writer.lock().sending_lost(sequence),
+        ForwardError::Lost => writer.lock().sending_lost(sequence),
     }
 }
 
@@ -243,7 +248,6 @@ mod tests {
 
     use evermind_lock::command::{Action, LicenceId};
     use openraft::base::BoxFuture;
-    use tokio::sync::oneshot;
 
     use super::*;
     use crate::node::membership::admission::NoMembers;
@@ -264,25 +268,21 @@ mod tests {
     /// checked again before it is sent.
     #[tokio::test(start_paused = true)]
     async fn a_command_does_not_wait_for_a_connection() {
-        let (state, _queue) = testing::state();
+        let (writer, _queue) = testing::writer();
         let book = AddressBook::new([(2, "two".into())]);
         let mut endpoint =
             PeerEndpoint::new(testing::identity(), book, Arc::<NoMembers>::default());
         endpoint.connector = Arc::new(Connecting);
         let peers = PeerClient::new(Arc::new(endpoint));
 
-        let (caller, _answer) = oneshot::channel();
         let action = Action::RevokeLicence(LicenceId(1));
-        let expires = state.clock.since_boot() + Duration::from_secs(10);
-        let submitted = state
-            .writer
-            .submit(action, Permit::default(), expires, caller, |_| None);
-        let sequence = submitted.unwrap().sequence;
+        let submitted = writer.submit(action, Permit::default(), Duration::ZERO, None, |_| None);
+        let sequence = submitted.unwrap().id.sequence;
         let leader = LeaderHint::Remote { leader: 2, term: 1 };
-        let now = state.clock.since_boot();
-        let command = state.writer.lock().send(sequence, leader, now).unwrap();
-        forward(&state, &peers, 2, sequence, &command);
+        let now = writer.clock.since_boot();
+        let command = writer.lock().send(sequence, leader, now).unwrap();
+        forward(&writer, &peers, 2, sequence, &command);
         tokio::task::yield_now().await;
-        assert!(!state.writer.lock().is_sent(sequence), "it waits");
+        assert!(!writer.lock().is_sent(sequence), "it waits");
     }
 }

@@ -1,18 +1,24 @@
 //! Submits operations to the proposer, and answers them when this node applies their entries.
 
-use std::time::Duration;
+mod applied;
+mod submit;
 
-use evermind_lock::command::{Action, Attachment, Command, NodeId, OpId};
-use evermind_lock::outcome::{Decision, Event, Outcome};
-use evermind_lock::table::AttachmentState;
-use evermind_storage::state_machine::{Applied, StateMachineHandle};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use evermind_lock::command::{Action, Command, NodeId, OpId};
+use evermind_lock::table::LockTable;
+use evermind_storage::state_machine::StateMachineHandle;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, watch};
 
+pub(crate) use self::submit::{LEADER_WAIT_MAX, Submitted};
 use super::lanes::Permit;
-use super::operations::{Answer, FollowUps, Operations};
+use super::operations::Operations;
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
+use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::time::cluster_clock::ClusterClock;
 
 /// Maximum number of queued forwarded commands. Beyond it, the connection applies backpressure.
 const FORWARDED_MAX: usize = 4_096;
@@ -24,9 +30,14 @@ pub(crate) struct Forwarded {
     pub(crate) command: Command,
 }
 
+/// The entry to the write path, for the operations of clients and of this node.
 pub(crate) struct Writer {
     node: NodeId,
     table: StateMachineHandle,
+    pub(super) clock: Arc<ClusterClock>,
+    pub(super) leader: watch::Sender<LeaderHint>,
+    /// True once this node has applied everything that was committed when it started.
+    has_replayed: AtomicBool,
     operations: Mutex<Operations>,
     unsent: mpsc::UnboundedSender<u64>,
     forwarded: mpsc::Sender<Forwarded>,
@@ -50,13 +61,18 @@ impl Writer {
         node: NodeId,
         incarnation: u64,
         table: StateMachineHandle,
-    ) -> (Self, ProposerQueue) {
+        clock: Arc<ClusterClock>,
+        leader: watch::Sender<LeaderHint>,
+    ) -> (Arc<Self>, ProposerQueue) {
         let (unsent, unsent_queue) = mpsc::unbounded_channel();
         let (rejected, rejected_queue) = mpsc::unbounded_channel();
         let (forwarded, forwarded_queue) = mpsc::channel(FORWARDED_MAX);
-        let tracker = Self {
+        let writer = Self {
             node,
             table,
+            clock,
+            leader,
+            has_replayed: AtomicBool::new(false),
             operations: Mutex::new(Operations::new(node, incarnation)),
             unsent,
             forwarded,
@@ -68,44 +84,46 @@ impl Writer {
             forwarded: forwarded_queue,
             rejected: rejected_queue,
         };
-        (tracker, queue)
+        (Arc::new(writer), queue)
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Operations> {
         self.operations.lock()
     }
 
-    /// Submits an operation, which is resent until `expires` (time since boot). `caller` receives
-    /// the result. For an acquire, `attachment` identifies its entry in the lock's queue.
+    pub(super) fn leader(&self) -> LeaderHint {
+        *self.leader.borrow()
+    }
+
+    /// Records that this node has finished replaying its log after startup.
+    pub(crate) fn caught_up(&self) {
+        self.has_replayed.store(true, Ordering::Release);
+    }
+
+    /// Checks that the cluster version is at least `needed`.
     ///
     /// # Errors
-    /// See [`Operations::open`].
-    pub(crate) fn submit(
-        &self,
-        action: Action,
-        permit: Permit,
-        expires: Duration,
-        caller: oneshot::Sender<Answer>,
-        attachment: impl FnOnce(OpId) -> Option<Attachment>,
-    ) -> Result<OpId, NodeError> {
-        let mut operations = self.lock();
-        let id = operations.open(action, expires, caller)?;
-        operations.hold(id.sequence, permit);
-        if let Some(attachment) = attachment(id) {
-            operations.attach(attachment);
+    /// [`NodeError::NotUpgraded`] if it is lower. While this node replays the log, the upgrade may
+    /// be in a later entry, so the error is [`NodeError::NoLeader`], which clients retry.
+    pub(crate) fn require_cluster_version(&self, needed: u8) -> Result<(), NodeError> {
+        // Read first: the replay may finish after the table is read.
+        let has_replayed = self.has_replayed.load(Ordering::Acquire);
+        if self.table.read(LockTable::cluster_version) >= needed {
+            Ok(())
+        } else if has_replayed {
+            Err(NodeError::NotUpgraded)
+        } else {
+            Err(NodeError::no_leader())
         }
-        drop(operations);
-        self.propose(id);
-        Ok(id)
     }
 
     /// Submits a command that no client waits for. It is resent until it is applied.
-    pub(crate) fn submit_internal(&self, action: Action) {
+    fn submit_internal(&self, action: Action) {
         self.submit_admitted(action, Permit::default());
     }
 
     /// Submits a command that no client waits for, and keeps `permit` until it is applied.
-    pub(crate) fn submit_admitted(&self, action: Action, permit: Permit) {
+    fn submit_admitted(&self, action: Action, permit: Permit) {
         let mut operations = self.lock();
         if operations.is_stopped() {
             drop(operations);
@@ -154,86 +172,6 @@ impl Writer {
         let cancelled = self.lock().take_cancelled();
         for attachment in cancelled {
             self.submit_internal(Action::Abandon(attachment));
-        }
-    }
-
-    pub(crate) fn applied(&self, batch: &[Applied], events: &[(u64, Event)], applied: u64) {
-        let mut follow_ups = FollowUps::default();
-        let mut operations = self.lock();
-        // In log order. Within one entry, notify the new holder before the client that released:
-        // the other waiting clients depend on what the new holder does next.
-        let mut events = events.iter().peekable();
-        for entry in batch {
-            while let Some((log_index, event)) =
-                events.next_if(|(log_index, _)| *log_index <= entry.log_index)
-            {
-                operations.on_event(*log_index, event, &mut follow_ups);
-            }
-            if let Some(operation) = entry.operation {
-                operations.decided(operation, &entry.decision, &mut follow_ups);
-            }
-        }
-        for (log_index, event) in events {
-            operations.on_event(*log_index, event, &mut follow_ups);
-        }
-        let has_unconfirmed = operations.has_unconfirmed();
-        drop(operations);
-        self.submit_follow_ups(follow_ups);
-        if has_unconfirmed {
-            self.resolve_unconfirmed(applied);
-        }
-    }
-
-    fn submit_follow_ups(&self, follow_ups: FollowUps) {
-        for attachment in follow_ups.abandon {
-            self.submit_internal(Action::Abandon(attachment));
-        }
-        evermind_lock::mutant!(NeverReattached: return);
-        for attachment in follow_ups.reattach {
-            self.submit_internal(Action::Reattach(attachment));
-        }
-    }
-
-    pub(crate) fn table_replaced(&self, applied: u64) {
-        self.lock().mark_all_unconfirmed();
-        self.resolve_unconfirmed(applied);
-        self.abandon_cancelled();
-    }
-
-    /// Looks up queued acquires whose result this node may have missed (after a snapshot, for
-    /// example) in the lock table, and responds to those that have finished.
-    fn resolve_unconfirmed(&self, applied: u64) {
-        let unconfirmed = self.lock().take_unconfirmed();
-        for (attachment, key) in unconfirmed {
-            let (state, is_allowed) = self.table.read(|table| {
-                let state = table.attachment(
-                    attachment.operation,
-                    &attachment.resource,
-                    &attachment.holder,
-                );
-                (state, table.check_key(key).is_ok())
-            });
-            let answer = match state {
-                AttachmentState::Waiting => continue,
-                AttachmentState::Detached => {
-                    evermind_lock::mutant!(NeverReattached: continue);
-                    self.submit_internal(Action::Reattach(attachment));
-                    continue;
-                }
-                AttachmentState::Holds(granted) if is_allowed => Ok(Decision {
-                    log_index: applied,
-                    outcome: Outcome::Granted(granted),
-                }),
-                // The API key was revoked after the grant, so the client could not release it.
-                AttachmentState::Holds(_) => {
-                    self.submit_internal(Action::Abandon(attachment.clone()));
-                    Err(NodeError::Unknown)
-                }
-                // The wait was dropped, or its grant was released or has expired. The acquisition
-                // resumes if its idempotency key can tell which.
-                AttachmentState::Gone => Err(NodeError::Unknown),
-            };
-            self.lock().resolve(attachment.operation.sequence, answer);
         }
     }
 }

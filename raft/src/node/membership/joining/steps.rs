@@ -10,7 +10,6 @@ use evermind_storage::data_dir::ClusterId;
 
 use crate::api::NodeError;
 use crate::node::state::NodeState;
-use crate::node::writes::operation_handle::OperationHandle;
 use crate::peer::{Contact, EnrolReply, PeerEndpoint, survey};
 
 /// Checks that the joining node, and no other node, responds at the address that it advertises.
@@ -97,7 +96,7 @@ fn not_now(error: &NodeError) -> EnrolReply {
 }
 
 pub(super) async fn decide(state: &Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
-    Ok(OperationHandle::decide(state, action).await?.outcome)
+    Ok(state.writer.decide(action).await?.outcome)
 }
 
 fn audit_text(text: &str) -> AuditText {

@@ -103,56 +103,56 @@ fn id(sequence: u64) -> OpId {
 }
 
 /// An acquire whose wait ended as `ended`, and that will resume it.
-fn interrupted(ended: &Answer) -> (Arc<NodeState>, ProposerQueue, Acquisition) {
-    let (state, queue) = testing::state();
-    let acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
-    let mut operations = state.writer.lock();
-    operations.send(1, LEADER, state.clock.since_boot());
+fn interrupted(ended: &Answer) -> (Arc<Writer>, ProposerQueue, Acquisition) {
+    let (writer, queue) = testing::writer();
+    let acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
+    let mut operations = writer.lock();
+    operations.send(1, LEADER, writer.clock.since_boot());
     operations.decided(id(1), &queued(), &mut FollowUps::default());
     operations.resolve(1, ended.clone());
     drop(operations);
-    (state, queue, acquisition)
+    (writer, queue, acquisition)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_resume_without_a_leader_does_not_change_how_the_wait_ended() {
     for ended in [Ok(detached()), Err(NodeError::Unknown)] {
-        let (_state, _queue, mut acquisition) = interrupted(&ended);
+        let (_writer, _queue, mut acquisition) = interrupted(&ended);
         assert_eq!(acquisition.decision().await, ended);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
-    let (state, _queue, mut acquisition) = interrupted(&Ok(detached()));
+    let (writer, _queue, mut acquisition) = interrupted(&Ok(detached()));
     // It shares the wait of a newer request with the same uuid and a longer window.
     let share = async {
-        while !state.writer.lock().has_open() {
+        while !writer.lock().has_open() {
             tokio::task::yield_now().await;
         }
-        let mut operations = state.writer.lock();
-        operations.send(2, LEADER, state.clock.since_boot());
+        let mut operations = writer.lock();
+        operations.send(2, LEADER, writer.clock.since_boot());
         operations.decided(id(2), &queued(), &mut FollowUps::default());
     };
     let (answer, ()) = tokio::join!(acquisition.decision(), share);
     assert_eq!(answer, Ok(detached()));
-    assert!(state.writer.lock().has_open(), "it leaves the queue");
+    assert!(writer.lock().has_open(), "it leaves the queue");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
-    let (state, _queue) = testing::state();
-    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
+    let (writer, _queue) = testing::writer();
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
     let decide = |sequence, decision: &Decision| {
-        let mut operations = state.writer.lock();
-        operations.send(sequence, LEADER, state.clock.since_boot());
+        let mut operations = writer.lock();
+        operations.send(sequence, LEADER, writer.clock.since_boot());
         operations.decided(id(sequence), decision, &mut FollowUps::default());
     };
     decide(1, &queued());
     // The snapshot has neither the wait nor its API key. It may cover a grant that has expired.
-    state.writer.table_replaced(9);
+    writer.table_replaced(9);
     let refuse_resume = async {
-        while !state.writer.lock().has_open() {
+        while !writer.lock().has_open() {
             tokio::task::yield_now().await;
         }
         let outcome = Outcome::Refused(Refusal::Unauthorized);
@@ -165,52 +165,51 @@ async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
-    let (state, _queue) = testing::state();
-    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
+    let (writer, _queue) = testing::writer();
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
     // No timer has moved, but the record of a repetition on another node may have expired.
-    let resumed_at = state.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
-    let sent = state.writer.lock().send(1, LEADER, resumed_at);
+    let resumed_at = writer.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
+    let sent = writer.lock().send(1, LEADER, resumed_at);
     assert!(sent.is_none());
     assert_eq!(acquisition.decision().await, Err(NodeError::no_leader()));
 }
 
 #[tokio::test]
 async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
-    let (state, _queue) = testing::state();
+    let (writer, _queue) = testing::writer();
     let refusal = async || {
         let mut acquire = resumable(false).acquire;
         acquire.claim.max_hold_ms = Some(5_000);
-        let mut acquisition = Acquisition::start(&state, acquire, resource(), gate());
+        let mut acquisition = Acquisition::start(&writer, acquire, resource(), gate());
         acquisition.decision().await.unwrap_err()
     };
     assert!(matches!(refusal().await, NodeError::NoLeader { .. }));
-    state.caught_up();
+    writer.caught_up();
     assert!(matches!(refusal().await, NodeError::NotUpgraded));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
-    let (state, _queue) = testing::state();
-    let mut acquisition = Acquisition::start(&state, resumable(true).acquire, resource(), gate());
+    let (writer, _queue) = testing::writer();
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
     acquisition.report_queued();
     let deciding = tokio::spawn(async move { (acquisition.decision().await, acquisition) });
     tokio::task::yield_now().await;
     let began = tokio::time::Instant::now();
-    state
-        .writer
+    writer
         .lock()
         .decided(id(1), &queued(), &mut FollowUps::default());
     let (answer, acquisition) = deciding.await.unwrap();
     assert_eq!((answer, began.elapsed()), (Ok(queued()), Duration::ZERO));
-    assert!(!state.writer.lock().has_open());
+    assert!(!writer.lock().has_open());
     drop(acquisition);
-    assert!(state.writer.lock().has_open(), "it leaves the queue");
+    assert!(writer.lock().has_open(), "it leaves the queue");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
     for is_grant_seen in [false, true] {
-        let (state, _queue) = testing::state();
+        let (writer, _queue) = testing::writer();
         let (gate, acquire) = (gate(), resumable(false).acquire);
         let outcome = Outcome::Granted(Granted {
             holder: acquire.holder.clone(),
@@ -219,11 +218,10 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
             waited_ms: 0,
             attempts: 1,
         });
-        let mut acquisition = Acquisition::start(&state, acquire, resource(), gate.clone());
+        let mut acquisition = Acquisition::start(&writer, acquire, resource(), gate.clone());
         let log_index = 3;
         let granted = Decision { log_index, outcome };
-        state
-            .writer
+        writer
             .lock()
             .decided(id(1), &granted, &mut FollowUps::default());
         if is_grant_seen {
@@ -233,9 +231,9 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
         let permits: Vec<_> = std::iter::from_fn(|| lane.try_enter()).collect();
         drop(acquisition);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(!state.writer.lock().has_open(), "the lane is full");
+        assert!(!writer.lock().has_open(), "the lane is full");
         drop(permits);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(state.writer.lock().has_open(), "it releases the grant");
+        assert!(writer.lock().has_open(), "it releases the grant");
     }
 }

@@ -12,11 +12,10 @@ use tokio::time::Instant;
 use super::*;
 use crate::api::NodeError;
 use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
 use crate::node::testing;
 use crate::node::writes::acquisition::Acquisition;
-use crate::node::writes::operation_handle::LEADER_WAIT_MAX;
 use crate::node::writes::operations::FollowUps;
+use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 
 const LEADER: LeaderHint = LeaderHint::Remote { leader: 2, term: 5 };
 
@@ -25,7 +24,7 @@ fn identity(name: &str) -> IdentityId {
 }
 
 /// Starts a waiting acquire that weighs as much as 64 keys, so that 4 such acquires fill a lane.
-fn start(state: &Arc<NodeState>, lanes: &Lanes, tenant: &str) -> Acquisition {
+fn start(writer: &Arc<Writer>, lanes: &Lanes, tenant: &str) -> Acquisition {
     let resource = Resource {
         identity: identity(tenant),
         key: Key::new("k").unwrap(),
@@ -40,7 +39,7 @@ fn start(state: &Arc<NodeState>, lanes: &Lanes, tenant: &str) -> Acquisition {
         idempotency: None,
     };
     let gate = lanes.for_acquire(&resource.identity, 64);
-    let mut acquisition = Acquisition::start(state, acquire, resource, gate);
+    let mut acquisition = Acquisition::start(writer, acquire, resource, gate);
     poll(std::slice::from_mut(&mut acquisition));
     acquisition
 }
@@ -54,8 +53,8 @@ fn poll(acquisitions: &mut [Acquisition]) {
 }
 
 /// Sends the operations that are due, as the proposer does. Returns their sequence numbers.
-fn send(state: &NodeState) -> Vec<u64> {
-    let (mut operations, now) = (state.writer.lock(), Duration::ZERO);
+fn send(writer: &Writer) -> Vec<u64> {
+    let (mut operations, now) = (writer.lock(), Duration::ZERO);
     let due = operations.due(LEADER, now);
     for sequence in &due {
         operations.send(*sequence, LEADER, now);
@@ -63,7 +62,7 @@ fn send(state: &NodeState) -> Vec<u64> {
     due
 }
 
-fn decide(state: &NodeState, sequences: &[u64], outcome: &Outcome) {
+fn decide(writer: &Writer, sequences: &[u64], outcome: &Outcome) {
     for &sequence in sequences {
         let id = OpId {
             node: 1,
@@ -74,8 +73,7 @@ fn decide(state: &NodeState, sequences: &[u64], outcome: &Outcome) {
             log_index: sequence,
             outcome: outcome.clone(),
         };
-        state
-            .writer
+        writer
             .lock()
             .decided(id, &decision, &mut FollowUps::default());
     }
@@ -83,16 +81,16 @@ fn decide(state: &NodeState, sequences: &[u64], outcome: &Outcome) {
 
 #[tokio::test(start_paused = true)]
 async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
-    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
-    let mut flood: Vec<_> = (0..10).map(|_| start(&state, &lanes, "noisy")).collect();
-    assert_eq!(send(&state), [1, 2, 3, 4]);
-    let _other = start(&state, &lanes, "quiet");
-    assert_eq!(send(&state), [5]);
+    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
+    let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &lanes, "noisy")).collect();
+    assert_eq!(send(&writer), [1, 2, 3, 4]);
+    let _other = start(&writer, &lanes, "quiet");
+    assert_eq!(send(&writer), [5]);
     // A client that disconnects before it is admitted leaves nothing to clean up.
     flood.remove(4);
-    decide(&state, &[1, 2], &Outcome::Queued);
+    decide(&writer, &[1, 2], &Outcome::Queued);
     poll(&mut flood);
-    assert_eq!(send(&state), [6, 7]);
+    assert_eq!(send(&writer), [6, 7]);
 }
 
 #[test]
@@ -114,38 +112,38 @@ fn releases_and_keep_alives_have_their_own_room() {
 
 #[tokio::test(start_paused = true)]
 async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
-    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
     let room = || {
         let gate = lanes.for_acquire(&identity("noisy"), 64);
         let permits: Vec<_> = from_fn(|| gate.try_enter()).collect();
         permits.len()
     };
-    let flood: Vec<_> = (0..4).map(|_| start(&state, &lanes, "noisy")).collect();
-    send(&state);
+    let flood: Vec<_> = (0..4).map(|_| start(&writer, &lanes, "noisy")).collect();
+    send(&writer);
     drop(flood);
     assert_eq!(room(), 0);
-    decide(&state, &[1], &Outcome::Queued);
+    decide(&writer, &[1], &Outcome::Queued);
     assert_eq!(room(), 1);
     // The other three were lost.
-    assert!(state.writer.lock().needs_sweep());
-    state.writer.lock().due(LEADER, Duration::from_secs(1));
+    assert!(writer.lock().needs_sweep());
+    writer.lock().due(LEADER, Duration::from_secs(1));
     assert_eq!(room(), 4);
 }
 
 #[tokio::test(start_paused = true)]
 async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
-    let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
+    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
     let wait = |_| {
-        let acquisition = start(&state, &lanes, "noisy");
-        decide(&state, &send(&state), &Outcome::Queued);
+        let acquisition = start(&writer, &lanes, "noisy");
+        decide(&writer, &send(&writer), &Outcome::Queued);
         acquisition
     };
     drop((0..10).map(wait).collect::<Vec<_>>());
     for count in [4, 4, 2, 0] {
         yield_now().await;
-        let abandons = send(&state);
+        let abandons = send(&writer);
         assert_eq!(abandons.len(), count);
-        decide(&state, &abandons, &Outcome::Done);
+        decide(&writer, &abandons, &Outcome::Done);
     }
 }
 
@@ -156,12 +154,12 @@ async fn a_request_that_is_not_admitted_in_time_fails_without_effect() {
         (LEADER, NodeError::TooManyOperations),
     ];
     for (leader, error) in errors {
-        let ((state, _queue), lanes) = (testing::state(), Lanes::new(1));
-        state.leader.send_replace(leader);
+        let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
+        writer.leader.send_replace(leader);
         let began = Instant::now();
-        let mut flood: Vec<_> = (0..5).map(|_| start(&state, &lanes, "noisy")).collect();
+        let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &lanes, "noisy")).collect();
         assert_eq!(flood[4].decision().await, Err(error));
         assert_eq!(began.elapsed(), LEADER_WAIT_MAX);
-        assert_eq!(send(&state).len(), 4);
+        assert_eq!(send(&writer).len(), 4);
     }
 }
