@@ -28,6 +28,7 @@ const PRODUCT: &[&str] = &[
     "storage/src",
     "raft/src",
     "api/src",
+    "admission/src",
     "advice/src",
     "process/src",
     "server/src",

@@ -18,7 +18,8 @@ const LINE: [&str; 6] = [
 
 /// Libraries outside the line: a package, the packages that it may use, and the lowest package of
 /// the line that may use it.
-const LIBRARIES: [(&str, &[&str], &str); 3] = [
+const LIBRARIES: [(&str, &[&str], &str); 4] = [
+    ("evermind-admission", &["evermind-lock"], "evermind-raft"),
     ("evermind-advice", &["evermind-lock"], "evermind-raft"),
     ("evermind-console", &[], "evermind-api"),
     ("evermind-process", &[], "evermind-server"),

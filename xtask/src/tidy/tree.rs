@@ -41,6 +41,12 @@ const ABSENCES: &[Absence] = &[
         control: &["serde", "thiserror"],
     },
     Absence {
+        package: "evermind-admission",
+        depth: Depth::Whole,
+        absent: &["openraft", "getrandom", "hyper", "serde_json"],
+        control: &["evermind-lock", "tokio"],
+    },
+    Absence {
         package: "evermind-advice",
         depth: Depth::Whole,
         absent: &["tokio", "openraft", "getrandom", "hyper", "tracing"],

@@ -1,0 +1,68 @@
+//! The limiter that makes a tenant wait behind its own work.
+
+use evermind_lock::names::IdentityId;
+use tokio::time::timeout;
+
+use crate::limit::{Refusal, SemaphoreLimit};
+use crate::permit::{Permit, Source};
+use crate::semaphores::{Semaphores, wait};
+
+/// One weighted FIFO semaphore for each tenant. A request for more units than a tenant has takes
+/// all of them.
+pub struct KeyedSemaphore {
+    limit: SemaphoreLimit,
+    semaphores: Semaphores<IdentityId>,
+}
+
+impl KeyedSemaphore {
+    /// Creates a semaphore in which every tenant has all its units.
+    pub fn new(limit: SemaphoreLimit) -> Self {
+        Self {
+            limit,
+            semaphores: Semaphores::new(limit.capacity),
+        }
+    }
+
+    /// Takes `units` without waiting. Returns `None` if the tenant has too few free units, or if
+    /// its earlier requests are still queued.
+    pub fn try_acquire(&self, tenant: &IdentityId, units: usize) -> Option<Permit> {
+        let semaphore = self.semaphores.get(tenant);
+        let units = semaphore.try_acquire_many_owned(self.capped(units)).ok()?;
+        Some(Permit(Source::Semaphore { _units: units }))
+    }
+
+    /// Waits for `units`, and fails after [`SemaphoreLimit::wait_max`]. Dropping the future leaves
+    /// the queue.
+    pub async fn acquire(&self, tenant: &IdentityId, units: usize) -> Result<Permit, Refusal> {
+        let waiting = wait(self.semaphores.get(tenant), self.capped(units));
+        match timeout(self.limit.wait_max, waiting).await {
+            Ok(units) => Ok(Permit(Source::Semaphore { _units: units })),
+            Err(_) => Err(self.limit.refusal),
+        }
+    }
+
+    fn capped(&self, units: usize) -> u32 {
+        u32::try_from(units.min(self.limit.capacity)).unwrap_or(u32::MAX)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::limits::ACQUIRES;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_request_is_not_overtaken_until_it_is_cancelled() {
+        let semaphore = KeyedSemaphore::new(ACQUIRES);
+        let tenant = IdentityId::new("busy").unwrap();
+        let _held = semaphore.try_acquire(&tenant, 200).unwrap();
+        let mut queued = Box::pin(semaphore.acquire(&tenant, 64));
+        assert!(queued.as_mut().now_or_never().is_none());
+        assert!(semaphore.try_acquire(&tenant, 1).is_none());
+        drop(queued);
+        assert!(semaphore.try_acquire(&tenant, 56).is_some());
+    }
+}

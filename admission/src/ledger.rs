@@ -1,0 +1,131 @@
+//! The usage of one pool, and the rule by which tenants share it.
+//!
+//! The replicated pools have a similar rule in `lock/src/state/pool_usage.rs`. Their reserve is a
+//! fraction of the pool, which would be too little for the small pools of a node.
+
+use std::collections::BTreeMap;
+
+use evermind_lock::command::LicenceId;
+use evermind_lock::names::IdentityId;
+
+use crate::limit::{PoolLimit, Refusal};
+
+/// The owner of units of a [`Pool`](crate::Pool).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PoolKey {
+    /// A tenant, with all its licences.
+    Tenant(IdentityId),
+    /// A licence, which the pool treats as a separate tenant.
+    Licence(LicenceId),
+    /// All users of an admin token together.
+    Operators,
+}
+
+impl From<&IdentityId> for PoolKey {
+    fn from(tenant: &IdentityId) -> Self {
+        Self::Tenant(tenant.clone())
+    }
+}
+
+impl From<Option<&IdentityId>> for PoolKey {
+    fn from(tenant: Option<&IdentityId>) -> Self {
+        tenant.map_or(Self::Operators, Self::from)
+    }
+}
+
+impl From<LicenceId> for PoolKey {
+    fn from(licence: LicenceId) -> Self {
+        Self::Licence(licence)
+    }
+}
+
+/// A number of units of a [`Pool`](crate::Pool).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// All units, including the long-lived ones.
+    pub units: usize,
+    /// The units from [`Pool::take_long_lived`](crate::Pool::take_long_lived).
+    pub long_lived: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    limit: PoolLimit,
+    /// The usage of all tenants, without the operators.
+    total: Usage,
+    /// Has no empty entries, so the permits bound its size.
+    by_key: BTreeMap<PoolKey, Usage>,
+}
+
+impl Ledger {
+    pub(crate) fn new(limit: PoolLimit) -> Self {
+        Self {
+            limit,
+            total: Usage::default(),
+            by_key: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn usage(&self, key: &PoolKey) -> Usage {
+        self.by_key.get(key).copied().unwrap_or_default()
+    }
+
+    /// Fails unless `key` may take `units` more units.
+    pub(crate) fn check(
+        &self,
+        key: &PoolKey,
+        units: usize,
+        is_long_lived: bool,
+    ) -> Result<(), Refusal> {
+        let capacity = &self.limit.capacity;
+        let usage = self.usage(key);
+        let fits = if *key == PoolKey::Operators {
+            usage.units + units <= capacity.operators
+        } else {
+            usage.units + units <= capacity.tenant_max.unwrap_or(usize::MAX)
+                && self.is_fair(usage, units, is_long_lived)
+        };
+        fits.then_some(()).ok_or(self.limit.refusal)
+    }
+
+    fn is_fair(&self, usage: Usage, units: usize, is_long_lived: bool) -> bool {
+        let capacity = &self.limit.capacity;
+        let Some(shared) = capacity.shared else {
+            return true;
+        };
+        // If the last unit fits, all do.
+        let earlier = units.saturating_sub(1);
+        let total = self.total.units + earlier;
+        let is_crowded = total >= capacity.fair_from
+            || is_long_lived && self.total.long_lived + earlier >= capacity.long_lived_fair_from;
+        // Waiting acquires do not count against the releases that would end them.
+        let exempt = if is_long_lived { 0 } else { usage.long_lived };
+        let own = usage.units - exempt + earlier;
+        !is_crowded
+            || own * capacity.free_per_used + total < shared
+            || own < capacity.reserved_per_tenant && total < shared + capacity.reserved
+    }
+
+    /// Records that a permit of `key` has changed from `old` to `new` units.
+    pub(crate) fn change(&mut self, key: &PoolKey, old: usize, new: usize, is_long_lived: bool) {
+        let change = |usage: &mut Usage| {
+            usage.units = usage.units - old + new;
+            if is_long_lived {
+                usage.long_lived = usage.long_lived - old + new;
+            }
+        };
+        if *key != PoolKey::Operators {
+            change(&mut self.total);
+        }
+        let own = self.by_key.entry(key.clone()).or_default();
+        change(own);
+        if own.units == 0 {
+            self.by_key.remove(key);
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_key.is_empty() && self.total == Usage::default()
+    }
+}

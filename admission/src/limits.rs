@@ -1,0 +1,209 @@
+//! Every limit that a node applies to the work in progress of a tenant.
+//!
+//! A test generates the tables in `docs/reference/limits.md` from this file.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use evermind_lock::limits::{KEEP_ALIVES_PER_ENTRY_MAX, OPEN_OPERATIONS_MAX};
+
+use crate::limit::{Capacity, PoolLimit, Refusal, RoundRobinLimit, SemaphoreLimit};
+
+/// The number of tenants that it takes to fill the reserve of a pool.
+const RESERVED_TENANTS: usize = 128;
+
+/// Returns the usual capacity: a tenant may use as many of the `shared` units as remain free.
+const fn fair(shared: usize, reserved_per_tenant: usize) -> Capacity {
+    Capacity {
+        shared: Some(shared),
+        free_per_used: 1,
+        fair_from: 0,
+        long_lived_fair_from: 0,
+        reserved: RESERVED_TENANTS * reserved_per_tenant,
+        reserved_per_tenant,
+        tenant_max: None,
+        operators: 0,
+    }
+}
+
+/// Returns the limit on concurrent requests for a node with `connections` client connections.
+///
+/// A connection cannot be evicted while it serves an authenticated request, so these requests must
+/// not take every connection. The fair share applies from 92 % of the connections. Acquires can
+/// wait for minutes, so for them it applies from 87 %, and connections remain for releases. Of the
+/// last 5 %, 3 % are reserved for a licence's first acquire and first other request, and 2 % remain
+/// for operators and for clients that have not sent a key yet.
+///
+/// The key is the licence, as for the rate limit, because a refusal here blocks every route. An
+/// operator can give a tenant's services separate licences, so that one cannot lock out the others.
+pub const fn requests(connections: usize) -> PoolLimit {
+    let reserved = connections * 3 / 100;
+    let unreserved = connections - reserved;
+    PoolLimit {
+        name: "requests with an API key in progress, counted before the body is read",
+        key: "licence",
+        capacity: Capacity {
+            free_per_used: 4,
+            fair_from: unreserved - connections / 20,
+            long_lived_fair_from: unreserved - connections / 10,
+            reserved,
+            ..fair(unreserved - connections / 50, 1)
+        },
+        refusal: Refusal::LimitReached(
+            "this node is at its concurrency limit for this licence: use another node, or wait for fewer locks at once",
+        ),
+    }
+}
+
+/// Acquires in batches. Connections bound single requests, but 256 connections could use up the
+/// node's [`OPEN_OPERATIONS_MAX`] open operations with batches.
+pub const BATCHED_ACQUIRES: PoolLimit = PoolLimit {
+    name: "valid acquires in batches, until the response is written; a queued acquire for 1 s longer",
+    key: "tenant",
+    capacity: fair(BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
+    refusal: Refusal::RateLimited(
+        "this identity has too many batched operations in progress or unread on this node: send fewer at once, or use another node",
+    ),
+};
+const BATCHED_SHARED: usize = 16_384;
+const BATCHED_RESERVED_PER_TENANT: usize = 48;
+
+/// The other operations in batches. They have their own pool, so acquires cannot displace them.
+pub const BATCHED_RELEASES: PoolLimit = PoolLimit {
+    name: "valid extends, releases and keep-alives in batches, until the response is written",
+    ..BATCHED_ACQUIRES
+};
+
+// 20,000 operations remain for 10,000 single requests and their cancellations.
+const _: () = assert!(
+    2 * (BATCHED_SHARED + BATCHED_ACQUIRES.capacity.reserved) as u64 + 20_000
+        <= OPEN_OPERATIONS_MAX
+);
+
+/// The unit of [`BATCH_RESPONSES`]: the size of the largest result of one operation.
+pub const RESPONSE_BLOCK_BYTES: usize = 4 * 1024;
+
+/// Responses to batches: 128 MiB, which is a block for each operation. Errors count too, and are
+/// often longer than their operations.
+pub const BATCH_RESPONSES: PoolLimit = PoolLimit {
+    name: "4 KiB blocks of unwritten responses to batches; a running batch counts one for each operation",
+    capacity: fair(2 * BATCHED_SHARED, BATCHED_RESERVED_PER_TENANT),
+    ..BATCHED_ACQUIRES
+};
+
+/// Responses to the batches of API keys that cannot hold locks, which must not displace releases.
+pub const READER_BATCH_RESPONSES: PoolLimit = PoolLimit {
+    name: "such blocks for API keys without the `acquire` permission, whose operations all count as acquires",
+    capacity: fair(2_048, BATCHED_RESERVED_PER_TENANT),
+    ..BATCHED_ACQUIRES
+};
+
+/// Responses that a node buffers for slow clients. A response takes up to about 1 MiB, and the
+/// snapshot of an event stream about 4 MiB.
+pub const LIST_RESPONSES: PoolLimit = PoolLimit {
+    name: "list responses that are being built or sent, and unwritten reads of one lock above 16 KiB",
+    key: "tenant",
+    capacity: Capacity {
+        tenant_max: Some(16),
+        operators: 16,
+        ..fair(128, 1)
+    },
+    refusal: Refusal::RateLimited(
+        "limit reached: this node buffers at most 16 list responses per identity, and fewer as it nears 128 in total; read your earlier responses before listing again",
+    ),
+};
+
+/// The queue of [`LISTINGS`].
+pub const QUEUED_LISTINGS: PoolLimit = PoolLimit {
+    name: "listings that wait to run",
+    key: "tenant",
+    capacity: Capacity {
+        shared: None,
+        tenant_max: Some(16),
+        ..fair(0, 0)
+    },
+    refusal: Refusal::RateLimited(
+        "16 listings of this identity are already queued on this node: send fewer concurrently",
+    ),
+};
+
+/// Subscriptions to lock events.
+pub const SUBSCRIBERS: PoolLimit = PoolLimit {
+    name: "clients that watch locks; a long poll until its response is written",
+    key: "tenant",
+    capacity: Capacity {
+        tenant_max: Some(256),
+        operators: 64,
+        ..fair(1_024, 1)
+    },
+    refusal: Refusal::LimitReached(
+        "this node serves at most 256 subscribers per identity, and fewer as it nears 1024 in total: use another node",
+    ),
+};
+
+/// The queue of the task that batches keep-alives.
+pub const QUEUED_KEEP_ALIVES: PoolLimit = PoolLimit {
+    name: "keep-alives that wait for a log entry",
+    key: "tenant",
+    capacity: fair(16 * KEEP_ALIVES_PER_ENTRY_MAX, 1),
+    refusal: ACQUIRES.refusal,
+};
+
+/// Acquires on their way to the log. Without this limit, a tenant could queue thousands of entries
+/// ahead of another tenant's request. 256 requests are enough to fill the leader's batches.
+pub const ACQUIRES: SemaphoreLimit = SemaphoreLimit {
+    name: "keys of acquires on their way to the log; an acquire that waits for a lock does not count",
+    capacity: 256,
+    wait_max: Duration::from_secs(5),
+    refusal: Refusal::RateLimited("this node has too many open requests"),
+};
+
+/// Operations of holders. They have their own semaphore, so a release never waits behind acquires.
+pub const RELEASES: SemaphoreLimit = SemaphoreLimit {
+    name: "keys of extends, releases and cancelled acquires on their way to the log; opening or closing a session counts as one",
+    ..ACQUIRES
+};
+
+/// Keep-alives of sessions: half as many as fit in one log entry.
+pub const KEEP_ALIVES: SemaphoreLimit = SemaphoreLimit {
+    name: "keep-alives on their way to the log",
+    capacity: KEEP_ALIVES_PER_ENTRY_MAX / 2,
+    ..ACQUIRES
+};
+
+/// Administrative actions that a tenant requests with an API key, such as a forced release.
+pub const FORCED_CHANGES: SemaphoreLimit = SemaphoreLimit {
+    name: "forced changes on their way to the log; changing the limit of a semaphore counts as 16",
+    capacity: 16,
+    ..ACQUIRES
+};
+
+/// The work of a tenant's batches in one round of the scheduler: one full batch.
+///
+/// The scheduler polls each ready connection once, and a batch costs up to 256 times as much as a
+/// single request. Without this limit, a tenant with 300 connections would delay every other
+/// request by the time for 76,800 operations.
+pub const BATCH_STARTS: SemaphoreLimit = SemaphoreLimit {
+    name: "batched operations that start before the other connections are served; a batch waits twice",
+    capacity: 256,
+    // The project's clients give up on a batch after 2 s.
+    wait_max: Duration::from_millis(500),
+    refusal: Refusal::RateLimited(
+        "this identity sends batches faster than this node can start them: send fewer at once, or use another node",
+    ),
+};
+
+/// Scans of the lock table, on a background thread.
+pub const LISTINGS: RoundRobinLimit = RoundRobinLimit {
+    name: "listings, at low priority; the pause after a listing is at most 30 ms",
+    time_divisor: 3,
+};
+
+/// Steps of large reads, on the threads that also serve lock operations. Sending their results
+/// takes about as much time again.
+pub const LARGE_READS: RoundRobinLimit = RoundRobinLimit {
+    name: "steps of large reads: opening and serving event streams, and encoding listings, statistics and locks with many holders",
+    time_divisor: 4,
+};

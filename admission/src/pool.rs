@@ -1,0 +1,60 @@
+//! The limiter that refuses.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::ledger::{Ledger, PoolKey, Usage};
+use crate::limit::{PoolLimit, Refusal};
+use crate::permit::{Permit, PoolUnits, Source};
+
+/// A capacity that all tenants share. A request beyond its tenant's fair share is refused at once.
+///
+/// A tenant must use fewer units than remain free. A few tenants together could still fill the
+/// pool, so a reserve goes only to tenants that use little or nothing.
+#[derive(Debug)]
+pub struct Pool(Arc<Mutex<Ledger>>);
+
+impl Pool {
+    /// Creates an empty pool.
+    pub fn new(limit: PoolLimit) -> Self {
+        Self(Arc::new(Mutex::new(Ledger::new(limit))))
+    }
+
+    /// Takes one unit, or fails if `key` has used up its share.
+    pub fn take(&self, key: impl Into<PoolKey>) -> Result<Permit, Refusal> {
+        let mut permit = self.permit(key.into(), false);
+        permit.grow(1)?;
+        Ok(permit)
+    }
+
+    /// Takes one unit for work that may wait for the tenant's other work, as an acquire waits for a
+    /// release. The unit does not count towards the tenant's fair share in [`Self::take`].
+    pub fn take_long_lived(&self, key: impl Into<PoolKey>) -> Result<Permit, Refusal> {
+        let mut permit = self.permit(key.into(), true);
+        permit.grow(1)?;
+        Ok(permit)
+    }
+
+    /// Returns a permit without units, for [`Permit::grow`].
+    pub fn empty_permit(&self, key: impl Into<PoolKey>) -> Permit {
+        self.permit(key.into(), false)
+    }
+
+    /// Returns the units that `key` holds.
+    pub fn usage(&self, key: impl Into<PoolKey>) -> Usage {
+        self.0.lock().usage(&key.into())
+    }
+
+    fn permit(&self, key: PoolKey, is_long_lived: bool) -> Permit {
+        Permit(Source::Pool(PoolUnits {
+            ledger: Arc::clone(&self.0),
+            key,
+            count: 0,
+            is_long_lived,
+        }))
+    }
+}

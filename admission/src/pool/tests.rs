@@ -1,0 +1,93 @@
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::iter::from_fn;
+
+use evermind_lock::command::LicenceId;
+use evermind_lock::names::IdentityId;
+
+use super::*;
+use crate::limits::{LIST_RESPONSES, QUEUED_LISTINGS, requests};
+
+fn tenant(number: usize) -> IdentityId {
+    IdentityId::new(&number.to_string()).unwrap()
+}
+
+fn fill(pool: &Pool, tenant: Option<&IdentityId>) -> Vec<Permit> {
+    from_fn(|| pool.take(tenant).ok()).collect()
+}
+
+#[test]
+fn one_licence_leaves_connections_to_others_and_can_release_while_it_waits() {
+    let pool = Pool::new(requests(20));
+    let one = LicenceId(1);
+    let mut acquires: Vec<_> = from_fn(|| pool.take_long_lived(one).ok()).collect();
+    assert_eq!(acquires.len(), 18);
+    let release = pool.take(one).unwrap();
+    assert!(pool.take(one).is_err());
+    let others = pool.take_long_lived(LicenceId(2)).unwrap();
+    drop((acquires.pop(), others));
+    assert!(pool.take_long_lived(one).is_ok());
+    drop((acquires, release));
+    assert!(pool.0.lock().is_empty());
+}
+
+#[test]
+fn many_greedy_licences_leave_connections_to_a_newcomer_and_to_operators() {
+    let pool = Pool::new(requests(10_000));
+    let mut taken = Vec::new();
+    for licence in (0..200).map(LicenceId) {
+        let before = taken.len();
+        taken.extend(from_fn(|| pool.take_long_lived(licence).ok()));
+        taken.extend(from_fn(|| pool.take(licence).ok()));
+        assert!(taken.len() > before || licence.0 >= 150, "{licence:?}");
+    }
+    assert_eq!(taken.len(), 9_800);
+}
+
+#[test]
+fn a_tenant_has_its_share_until_its_responses_are_written() {
+    let pool = Pool::new(LIST_RESPONSES);
+    let respond = |_| pool.take(&tenant(1)).unwrap().hold("{}");
+    let mut unwritten: Vec<_> = (0..16).map(respond).collect();
+    assert!(pool.take(&tenant(1)).is_err());
+    assert!(pool.take(&tenant(2)).is_ok());
+    unwritten.pop();
+    assert!(pool.take(&tenant(1)).is_ok());
+    drop(unwritten);
+    assert!(pool.0.lock().is_empty());
+}
+
+#[test]
+fn greedy_tenants_leave_responses_to_a_newcomer_and_to_operators() {
+    let pool = Pool::new(LIST_RESPONSES);
+    let mut taken = Vec::new();
+    for number in 0..200 {
+        let permits = fill(&pool, Some(&tenant(number)));
+        assert!(!permits.is_empty() || number > 128, "{number}");
+        taken.extend(permits);
+    }
+    assert_eq!(taken.len(), 128 + 128);
+    assert_eq!(fill(&pool, None).len(), 16);
+}
+
+#[test]
+fn every_tenant_can_queue_16_listings() {
+    let pool = Pool::new(QUEUED_LISTINGS);
+    let queue = |number| fill(&pool, Some(&tenant(number)));
+    let queues: Vec<_> = (0..200).map(queue).collect();
+    assert!(queues.iter().all(|queue| queue.len() == 16));
+}
+
+#[test]
+fn a_permit_that_changed_its_size_returns_all_its_units() {
+    let pool = Pool::new(LIST_RESPONSES);
+    let mut permit = pool.empty_permit(&tenant(1));
+    assert!(permit.grow(17).is_err());
+    assert!(pool.0.lock().is_empty());
+    permit.grow(16).unwrap();
+    let part = permit.split(3);
+    permit.resize(20);
+    assert_eq!(pool.usage(&tenant(1)).units, 23);
+    drop((permit, part));
+    assert!(pool.0.lock().is_empty());
+}

@@ -1,0 +1,58 @@
+//! A map of semaphores that forgets the unused ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use evermind_lock::limits::LICENCES_MAX;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+pub(crate) struct Semaphores<K> {
+    capacity: usize,
+    by_key: Mutex<BTreeMap<K, Arc<Semaphore>>>,
+}
+
+impl<K: Ord + Clone> Semaphores<K> {
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            by_key: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn get(&self, key: &K) -> Arc<Semaphore> {
+        let mut by_key = self.by_key.lock();
+        if let Some(semaphore) = by_key.get(key) {
+            return Arc::clone(semaphore);
+        }
+        // Unused semaphores stay until the map is full, which saves each request an allocation.
+        if by_key.len() >= LICENCES_MAX {
+            by_key.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
+        }
+        let semaphore = Arc::new(Semaphore::new(self.capacity));
+        by_key.insert(key.clone(), Arc::clone(&semaphore));
+        semaphore
+    }
+}
+
+/// Waits in the FIFO queue of `semaphore`. Dropping the future leaves the queue.
+pub(crate) async fn wait(semaphore: Arc<Semaphore>, units: u32) -> OwnedSemaphorePermit {
+    let permit = semaphore.acquire_many_owned(units).await;
+    permit.expect("this crate closes no semaphore")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_full_map_keeps_only_the_semaphores_in_use() {
+        let semaphores = Semaphores::new(1);
+        let _held = wait(semaphores.get(&0), 1).await;
+        for key in 1..=LICENCES_MAX {
+            semaphores.get(&key);
+        }
+        assert_eq!(semaphores.by_key.lock().len(), 2);
+        assert_eq!(semaphores.get(&0).available_permits(), 0);
+    }
+}
