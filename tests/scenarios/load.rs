@@ -1,4 +1,6 @@
-//! 64 instances of the Rust client, which verify TLS. The harness's own clients have no TLS.
+//! 64 instances of the Rust client, which verify TLS. The harness's load has no TLS, but it
+//! counts each retry and never pauses, so `members` and `upgrade` use that load to bound both
+//! retries and stalls.
 //!
 //! The history has one record for each call, including the client's retries.
 

@@ -2,6 +2,7 @@
 //!
 //! Most scenarios wait for real timeouts, so they run nightly, one at a time:
 //! `cargo xtask test --all --only scenarios`. The quick ones are in `tests/e2e/cluster`.
+//! The modules `members` and `upgrade` name their own commands.
 
 #![allow(
     clippy::unwrap_used,
@@ -11,5 +12,7 @@
 mod accidents;
 mod earlier_flags;
 mod load;
+mod members;
 mod operator;
 mod procedures;
+mod upgrade;

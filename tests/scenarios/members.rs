@@ -1,18 +1,15 @@
-//! Changes the members of a cluster under the load of 64 clients, and measures how long grants
-//! stall: 1 -> 3 -> 5 -> 3 nodes, each node replaced by one with a new disk, and 20 leadership
-//! transfers.
+//! Long sequences of membership changes. The bound on stalls needs an optimised server:
 //!
-//! `EVERMIND_BIN=target/release/evermind target/release/evermind-members`
-//!
-//! With the argument `replacements` it replaces 20 nodes in sequence instead, and checks that no
-//! member or socket leaks.
+//! `EVERMIND_BIN=target/release/evermind cargo test --test scenarios members::grow -- --nocapture`
 
 use std::time::{Duration, Instant};
 
-use evermind_harness::TestCluster;
 use evermind_harness::cluster::{NODES, SPARES};
 use evermind_harness::history::History;
 use evermind_harness::load::{Load, under_load};
+use evermind_harness::{TestCluster, until};
+
+use crate::operator::STEP_WITHIN;
 
 const CLIENTS: u64 = 64;
 const TRANSFERS: usize = 20;
@@ -21,17 +18,8 @@ const WATCHED: Duration = Duration::from_secs(1);
 
 const GAP_MAX: Duration = Duration::from_millis(150);
 
-fn main() {
-    match std::env::args().nth(1).as_deref() {
-        None => change_under_load(),
-        Some("replacements") => replace_in_sequence(),
-        Some(other) => {
-            panic!("unknown argument `{other}`; hint: the only argument is `replacements`")
-        }
-    }
-}
-
-fn replace_in_sequence() {
+#[test]
+fn twenty_replacements_leak_no_member_and_no_socket() {
     let cluster = TestCluster::start();
     cluster.await_members_recorded();
     cluster.hand_over(cluster.leader(), 1);
@@ -57,7 +45,9 @@ fn replace_in_sequence() {
     }
 }
 
-fn change_under_load() {
+/// 1 → 3 → 5 → 3 nodes, each node replaced by a node with a new disk, and 20 leadership transfers.
+#[test]
+fn grow_shrink_replace_and_transfer_under_load() {
     let cluster = TestCluster::start_alone();
     let history = History::default();
     let ((), report) = under_load(&cluster, CLIENTS, &history, |load| {
@@ -112,26 +102,26 @@ fn join(cluster: &TestCluster, process: u64, through: u64, count: usize) -> u64 
     let before: Vec<u64> = cluster.members(through).iter().map(|(id, _)| *id).collect();
     cluster.join(process, through);
     let is_new = |id: &u64| !before.contains(id);
-    loop {
-        let voters = cluster.await_voters(through, count);
-        if let Some(id) = voters.into_iter().find(is_new) {
-            return id;
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    until("the new node votes", STEP_WITHIN, || {
+        cluster
+            .await_voters(through, count)
+            .into_iter()
+            .find(is_new)
+    })
 }
 
 /// The longest time in which no client completed a cycle, during and after a change.
 fn longest_pause(load: &Load, change: impl FnOnce() + Send) -> Duration {
     std::thread::scope(|scope| {
         let changing = scope.spawn(change);
-        let (mut cycles, mut since) = (load.cycles(), Instant::now());
+        let mut cycles = load.cycles();
+        let mut since = Instant::now();
         let mut longest = Duration::ZERO;
-        let mut until = Instant::now() + WATCHED;
-        while Instant::now() < until {
+        let mut end = Instant::now() + WATCHED;
+        while Instant::now() < end {
             std::thread::sleep(Duration::from_micros(500));
             if !changing.is_finished() {
-                until = Instant::now() + WATCHED;
+                end = Instant::now() + WATCHED;
             }
             let now = load.cycles();
             if now != cycles {

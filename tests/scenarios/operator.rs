@@ -3,12 +3,22 @@
 use std::process::Command;
 use std::time::Duration;
 
-use evermind_harness::process::NodeProcess;
+use evermind_harness::cluster::NODES;
+use evermind_harness::process::{NodeProcess, previous};
 use evermind_harness::{TestCluster, until};
 use nix::sys::signal::Signal;
 
 /// The longest step is a replacement: 30 s of silence, and 10 s until the new node votes.
 pub(crate) const STEP_WITHIN: Duration = Duration::from_mins(2);
+
+/// Starts and bootstraps a prepared cluster with the earlier release in `EVERMIND_PREVIOUS`.
+pub(crate) fn start_previous(cluster: &TestCluster) {
+    for machine in NODES {
+        cluster.node(machine).start_as(previous());
+    }
+    cluster.bootstrap_as(previous(), &NODES);
+    cluster.await_ready();
+}
 
 /// Stops a node with SIGTERM, once `cluster ok-to-stop` allows it.
 #[track_caller]

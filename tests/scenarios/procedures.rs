@@ -4,11 +4,13 @@ use std::fs;
 
 use evermind_harness::cluster::held_lock::HeldLock;
 use evermind_harness::cluster::{NODES, SPARES};
-use evermind_harness::process::{evermind, previous};
+use evermind_harness::process::evermind;
 use evermind_harness::{TestCluster, until};
 
 use crate::load::{Load, under_load};
-use crate::operator::{STEP_WITHIN, await_healthy, await_replaced, id_of, leader, restart, stop};
+use crate::operator::{
+    STEP_WITHIN, await_healthy, await_replaced, id_of, leader, restart, start_previous, stop,
+};
 
 const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
 
@@ -53,11 +55,7 @@ fn a_wiped_disk() {
 #[test]
 fn a_rolling_upgrade() {
     let cluster = TestCluster::prepare_named(&[]);
-    for machine in NODES {
-        cluster.node(machine).start_as(previous());
-    }
-    cluster.bootstrap_as(previous(), &NODES);
-    cluster.await_ready();
+    start_previous(&cluster);
     seamless(&cluster, &NODES, |_| {
         for machine in NODES {
             restart(&cluster, cluster.node(machine), evermind());

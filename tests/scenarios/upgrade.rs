@@ -1,9 +1,9 @@
 //! Tests a rolling upgrade under load from an earlier version, and the rollback of one node.
 //!
 //! `EVERMIND_PREVIOUS` is the earlier binary, and `EVERMIND_CLIENTS` the number of background
-//! clients. `cargo xtask upgrade [--from COMMIT]` builds both binaries and runs this test.
+//! clients. `cargo xtask upgrade [--from COMMIT]` builds both binaries and runs these tests.
 
-mod operator;
+mod mistakes;
 mod workload;
 
 use std::process::Command;
@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use evermind_harness::TestCluster;
 use evermind_harness::cluster::NODES;
-use evermind_harness::command::run;
 use evermind_harness::history::History;
 use evermind_harness::http::Request;
 use evermind_harness::load::under_load;
 use evermind_harness::process::{evermind, previous};
 use evermind_harness::until::{until, until_or};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use serde_json::json;
 
-use crate::workload::Workload;
+use self::workload::Workload;
+use crate::operator::start_previous;
 
 /// The timeout for a node to exit, and for every other step.
 const WITHIN: Duration = Duration::from_secs(15);
@@ -27,33 +28,9 @@ const WITHIN: Duration = Duration::from_secs(15);
 /// The number of cycles that the background clients complete between two restarts.
 const CYCLES: u64 = 100;
 
-fn main() {
-    let has_new_version = rolling_upgrade();
-    snapshots();
-    if has_new_version {
-        automatic_cluster_version();
-        operator::mistakes();
-    }
-    println!("each request was retried at old and new nodes, with an Idempotency-Key and numbered");
-}
-
 fn old_cluster(arguments: &[&str]) -> TestCluster {
-    // Release 0.1.0 has only the deprecated flags.
-    let mut help = previous();
-    help.args(["serve", "--help"]);
-    let has_seeds = run(help, WITHIN).stdout.contains("--seeds");
-    let cluster = if has_seeds {
-        TestCluster::prepare_with(arguments)
-    } else {
-        TestCluster::prepare_deprecated(arguments)
-    };
-    for id in NODES {
-        cluster.node(id).start_as(previous());
-    }
-    if has_seeds {
-        cluster.bootstrap_as(previous(), &NODES);
-    }
-    cluster.await_ready();
+    let cluster = TestCluster::prepare_with(arguments);
+    start_previous(&cluster);
     cluster
 }
 
@@ -68,21 +45,23 @@ fn restart_as(cluster: &TestCluster, id: u64, binary: Command) {
     cluster.await_ready();
 }
 
-/// Returns the cluster version. Release 0.1.0 does not report it.
 fn cluster_version(cluster: &TestCluster) -> u64 {
-    let status = cluster.client(1).get("/v1/cluster").json();
-    status["level"].as_u64().unwrap_or(1)
+    cluster.client(1).get("/v1/cluster").number("level")
 }
 
-/// Returns `true` if the new binary supports a higher cluster version than the old one.
-fn rolling_upgrade() -> bool {
-    let supported = cluster_version(&TestCluster::start());
+/// Returns `true` if this build supports a higher cluster version than the cluster has. Directly
+/// after a release it does not.
+fn can_be_raised(cluster: &TestCluster) -> bool {
+    let version = cluster_version(cluster);
+    println!("the cluster has version {version}, and this build supports {CLUSTER_VERSION_MAX}");
+    version < u64::from(CLUSTER_VERSION_MAX)
+}
+
+#[test]
+fn every_feature_survives_a_rolling_upgrade_and_a_rollback() {
     let cluster = old_cluster(&[]);
     let mut workload = Workload::new(&cluster);
-    let version = cluster_version(&cluster);
-    let has_new_version = version < supported;
-    println!("the old binary supports cluster version {version}, the new one {supported}");
-    // Updating a licence requires cluster version 2.
+    let has_new_version = can_be_raised(&cluster);
     let path = format!("/admin/licences/{}", cluster.licence("team", &json!({})).id);
     let update =
         Request::json_by("PATCH", path, &json!({ "limit": 5 })).bearer(&cluster.admin_token);
@@ -103,15 +82,6 @@ fn rolling_upgrade() -> bool {
         for id in NODES {
             switch(id, "new", evermind());
         }
-        if version == 1 {
-            // Nothing may be written yet that the old binary cannot read.
-            let refused = cluster.client(1).send(&update);
-            assert_eq!(refused.status, 409, "{refused}");
-            assert!(
-                refused.text("detail").contains("evermind cluster upgrade"),
-                "{refused}"
-            );
-        }
         switch(2, "old", previous());
         if has_new_version {
             let early = raise();
@@ -122,7 +92,7 @@ fn rolling_upgrade() -> bool {
         cluster.succeeds("cluster upgrade");
         for id in NODES {
             until("the node has the new cluster version", WITHIN, || {
-                (cluster.status(id)?["level"] == supported).then_some(())
+                (cluster.status(id)?["level"] == CLUSTER_VERSION_MAX).then_some(())
             });
         }
         load.await_cycles(CYCLES);
@@ -156,11 +126,11 @@ fn rolling_upgrade() -> bool {
         );
         println!("the old binary refuses to start after the cluster version was raised");
     }
-    has_new_version
 }
 
 /// A new node installs the snapshot of an old leader. Then an old node installs one of a new leader.
-fn snapshots() {
+#[test]
+fn each_version_installs_the_snapshot_of_the_other() {
     let cluster = old_cluster(&["--log-bytes-kept", "20000", "--log-entries-kept", "1"]);
     let mut workload = Workload::new(&cluster);
     for (follower, binary, direction) in
@@ -195,8 +165,12 @@ fn snapshots() {
 }
 
 /// With `--auto-level-after`, the leader raises the cluster version once all nodes are upgraded.
-fn automatic_cluster_version() {
+#[test]
+fn the_leader_raises_the_cluster_version() {
     let cluster = old_cluster(&[]);
+    if !can_be_raised(&cluster) {
+        return;
+    }
     cluster.client(1).settle();
     let version = cluster_version(&cluster);
     let is_raised = || (cluster_version(&cluster) > version).then_some(());
@@ -210,5 +184,4 @@ fn automatic_cluster_version() {
         restart_as(&cluster, id, new);
     }
     until("the leader raises the cluster version", WITHIN, is_raised);
-    println!("a cluster raised its version without an operator");
 }

@@ -39,7 +39,7 @@ pub(crate) const ELSEWHERE: &[Elsewhere] = &[
     Elsewhere {
         number: 35,
         fault: "grow 3 -> 5 -> 3 under load",
-        command: "target/release/evermind-members",
+        command: "cargo test --release --test scenarios members::grow",
     },
     Elsewhere {
         number: 41,

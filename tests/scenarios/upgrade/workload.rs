@@ -25,8 +25,8 @@ enum Dedup {
 
 pub(crate) struct Workload<'a> {
     cluster: &'a TestCluster,
-    /// The supported features, each with the fields that it adds to an acquire.
-    features: Vec<(&'static str, Value)>,
+    /// The fields that each feature adds to an acquire.
+    features: Vec<Value>,
     /// The requests of the current stage, each with its first response.
     sent: Vec<(Request, Answer)>,
     /// The locks of the current stage: the key, the lock as first read, and how to release it.
@@ -36,39 +36,20 @@ pub(crate) struct Workload<'a> {
 }
 
 impl<'a> Workload<'a> {
-    /// Probes for the supported features, and prints them. All nodes must run the previous version.
+    /// Opens a session. All nodes must run the previous version.
     pub(crate) fn new(cluster: &'a TestCluster) -> Self {
         let client = cluster.client(1);
         let session = client.post("/v1/sessions", &json!({ "ttl": HOUR_MS }));
-        let session = session.json()["id"].as_str().unwrap_or("none").to_owned();
-        let features = [
-            ("exclusive locks", json!({})),
-            (
-                "owners",
-                json!({ "owner": "ann", "metadata": { "job": 7 } }),
-            ),
-            ("shared locks", json!({ "mode": "shared" })),
-            ("semaphores", json!({ "limit": 5, "permits": 2 })),
-            ("sessions", json!({ "session": session, "lease": null })),
-            ("multi-key locks", json!({ "keys": [] })),
-            ("maxHold", json!({ "maxHold": 2 * HOUR_MS })),
-            ("lockDelay", json!({ "lockDelay": 60_000 })),
+        let features = vec![
+            json!({}),
+            json!({ "owner": "ann", "metadata": { "job": 7 } }),
+            json!({ "mode": "shared" }),
+            json!({ "limit": 5, "permits": 2 }),
+            json!({ "session": session.text("id"), "lease": null }),
+            json!({ "keys": [] }),
+            json!({ "maxHold": 2 * HOUR_MS }),
+            json!({ "lockDelay": 60_000 }),
         ];
-        let (features, unsupported): (Vec<_>, Vec<_>) =
-            features.into_iter().partition(|(name, fields)| {
-                let answer = client.acquire(&acquire(name, "probe", fields));
-                // A version without the feature rejects its field as unknown.
-                assert!(matches!(answer.status, 200 | 400), "{name}: {answer}");
-                answer.status == 200
-            });
-        for (title, list) in [
-            ("exercising", &features),
-            ("not supported by the previous version", &unsupported),
-        ] {
-            let names: Vec<_> = list.iter().map(|(name, _)| *name).collect();
-            println!("{title}: {names:?}");
-        }
-        assert!(!features.is_empty(), "no acquire succeeded");
         Self {
             cluster,
             features,
@@ -81,7 +62,7 @@ impl<'a> Workload<'a> {
     /// Acquires locks and queues a waiter, calls `restart` for the node `id`, and then checks that
     /// every node has the same locks and outcomes as before.
     pub(crate) fn across(&mut self, id: u64, restart: impl FnOnce()) {
-        for (_, fields) in self.features.clone() {
+        for fields in self.features.clone() {
             for node in NODES {
                 self.hold(node, &fields, Dedup::IdempotencyKey);
                 self.hold(node, &fields, Dedup::Numbered);
@@ -146,10 +127,8 @@ impl<'a> Workload<'a> {
             "{second}"
         );
         if has("session") {
-            // Older versions take the session only in the path.
-            let session = fields["session"].as_str().expect("an id");
-            let keep_alive = Request::post(format!("/v1/sessions/{session}/keepalive"), "");
-            let alive = client.send(&keep_alive.bearer(&client.api_key));
+            let keep_alive = json!({ "session": fields["session"] });
+            let alive = client.post("/v1/sessions/keepalive", &keep_alive);
             assert_eq!(alive.status, 200, "{alive}");
             self.send(node, "/v1/sessions", &json!({ "ttl": HOUR_MS }), dedup);
         } else {
@@ -182,7 +161,8 @@ impl<'a> Workload<'a> {
     /// Sends a request to one node, and retries it at the other two.
     fn send(&mut self, node: u64, path: &str, body: &Value, dedup: Dedup) {
         self.next += 1;
-        let (client, id) = (self.cluster.client(node), format!("{:032x}", self.next));
+        let client = self.cluster.client(node);
+        let id = format!("{:032x}", self.next);
         let request = client.request(path, body);
         let request = match dedup {
             Dedup::IdempotencyKey => request.with("Idempotency-Key", id),
@@ -227,10 +207,11 @@ impl<'a> Workload<'a> {
             let now = self.cluster.client(node).get(&format!("/v1/locks/{key}"));
             assert_eq!(now.token(), before["fencingToken"], "node {node}: {now}");
             for field in "mode permits limit keys owner metadata holderCount fenceFrom".split(' ') {
-                // An old node omits the fields that it does not have.
-                if let (Some(before), Some(after)) = (before.get(field), now.json().get(field)) {
-                    assert_eq!(after, before, "node {node}, {field}: {now}");
-                }
+                assert_eq!(
+                    now.json()[field],
+                    before[field],
+                    "node {node}, {field}: {now}"
+                );
             }
         }
     }

@@ -28,29 +28,29 @@ fn stage_from(workspace: &Workspace, commit: &str) -> Result<Found> {
     Ok(Found::Passed(format!("from {}", &commit[..7])))
 }
 
-/// Runs the operating procedures and accidents of `tests/scenarios`, one at a time. One of them
-/// starts with the last release, and one with the oldest.
+/// Runs the operating procedures and accidents of `tests/scenarios`.
 pub(super) fn scenarios(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "scenarios"]);
-    command.args(["--", "--nocapture", "--test-threads=1"]);
-    command.env("EVERMIND_PREVIOUS", build(workspace, RELEASE)?);
-    command.env("EVERMIND_OLDEST", build(workspace, OLDEST)?);
-    process::run(command)?;
+    // The upgrade is a stage of its own, and the membership changes need an optimised server.
+    let filters = ["--skip=upgrade::", "--skip=members::"];
+    run_scenarios(workspace, RELEASE, &filters)?;
     Ok(Found::Passed(String::new()))
 }
 
 /// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
 pub(crate) fn run(workspace: &Workspace, from: &str) -> Result<()> {
+    run_scenarios(workspace, from, &["upgrade::"])
+}
+
+/// Runs the selected scenarios one at a time, with `from` as the earlier version.
+fn run_scenarios(workspace: &Workspace, from: &str, filters: &[&str]) -> Result<()> {
     let previous = match std::fs::canonicalize(from) {
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,
     };
-    let binaries = workspace.build_binaries()?;
-    let mut upgrade = workspace.program(&binaries.join("evermind-upgrade").to_string_lossy(), &[]);
-    upgrade
-        .env("EVERMIND_PREVIOUS", previous)
-        .env("EVERMIND_BIN", binaries.join("evermind"));
-    process::run(upgrade)
+    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "scenarios"]);
+    command.args(["--", "--nocapture", "--test-threads=1"]);
+    command.args(filters).env("EVERMIND_PREVIOUS", previous);
+    process::run(command)
 }
 
 /// Builds the server of a commit unless it is cached, and returns the path of the binary.
@@ -70,8 +70,8 @@ pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
     let source = dir.join("source");
     process::remove_dir(&source)?;
     std::fs::create_dir_all(&source).context("creating a directory for the source")?;
-    let archive = dir.join("source.tar");
-    let (archive, source) = (archive.display().to_string(), source.display().to_string());
+    let archive = dir.join("source.tar").display().to_string();
+    let source = source.display().to_string();
     process::run(workspace.program("git", &["archive", "--output", &archive, commit]))?;
     // Fresh modification times: otherwise cargo would keep the build of a later commit.
     process::run(workspace.program("tar", &["-xm", "-f", &archive, "-C", &source]))?;
