@@ -1,4 +1,7 @@
 //! openraft's own test suite for the log and the state machine.
+//!
+//! The suite sleeps for 1 s after each purge, for stores that purge in the background. Readers of
+//! this log see a purge at once, so the clock is paused.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,21 +54,21 @@ fn on_real_disk(path: &Path, segment_bytes: u64, cache_bytes_max: usize) -> LogS
     LogStore::open(path, Arc::new(RealDisk), Arc::new(ThreadExecutor), options).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn passes_with_the_cache_of_a_node() {
     let stores = Stores(|path| on_real_disk(path, 64 << 10, LogOptions::default().cache_bytes_max));
     Suite::test_all(stores).await.unwrap();
 }
 
 /// Segments of a few frames and a tiny cache, so that every code path runs.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn passes_with_small_segments_and_a_tiny_cache() {
     let stores = Stores(|path| on_real_disk(path, 8 << 10, 100));
     Suite::test_all(stores).await.unwrap();
 }
 
 /// The log runs on one thread, as in a simulation.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn passes_on_a_simulated_disk() {
     let stores = Stores(|_| {
         let (dir, disk) = (Path::new("/data/log"), Arc::new(SimDisk::default()));
