@@ -76,7 +76,8 @@ async fn a_damaged_backup_is_refused() {
     for bit in 0..8 * whole.len() {
         let mut flipped = whole.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
-        let refused = verify(&write(&place, &flipped));
+        // In memory, because a file for each bit would take most of the time.
+        let refused = BackupFile::from_bytes(flipped).and_then(|backup| backup.verify());
         assert!(
             matches!(refused, Err(SnapshotError::Damaged { .. })),
             "bit {bit}: {refused:?}"
