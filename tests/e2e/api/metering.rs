@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::harness::cluster::NODES;
 use crate::harness::http::{Answer, Connection, Request};
+use crate::harness::load::StopAtEnd;
 use crate::harness::{TestCluster, until};
 
 const CLIENTS: u64 = 8;
@@ -61,14 +62,6 @@ fn usage_is_exact_while_the_leader_is_killed_ten_times() {
     );
     for node in NODES {
         assert_eq!(cluster.used(node, &licence), answered, "at node {node}");
-    }
-}
-
-struct StopAtEnd<'a>(&'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 

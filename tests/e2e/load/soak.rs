@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::harness::TestCluster;
 use crate::harness::client::Client;
 use crate::harness::http::{Answer, Connection};
+use crate::harness::load::StopAtEnd;
 
 const CLIENTS: u64 = 16;
 const SECONDS_DEFAULT: u64 = 20;
@@ -106,14 +107,6 @@ fn full_load_costs_bounded_memory_and_disk() {
             "node {} took {disk} MiB of disk",
             node + 1
         );
-    }
-}
-
-struct StopAtEnd<'a>(&'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 
