@@ -9,6 +9,7 @@ use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{Acquire, Action, NodeId};
+use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
@@ -102,7 +103,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
 pub trait PendingAcquire: Send + 'static {
     /// Waits until the acquire is granted or refused. Must not be called again after that. Fails
     /// for the same reasons as [`Backend::decide`].
-    fn decision(&mut self) -> impl Future<Output = Result<Decision, NodeError>> + Send;
+    fn decision(&mut self) -> impl Future<Output = Result<DetailedDecision, NodeError>> + Send;
 
     /// Makes [`PendingAcquire::decision`] also return when the acquire joins the lock's queue, with
     /// the outcome `Queued`. The acquire then keeps its position until it is dropped.
@@ -287,7 +288,7 @@ impl Backend for Node {
 }
 
 impl PendingAcquire for Acquisition {
-    async fn decision(&mut self) -> Result<Decision, NodeError> {
+    async fn decision(&mut self) -> Result<DetailedDecision, NodeError> {
         Acquisition::decision(self).await
     }
 

@@ -3,7 +3,6 @@
 
 pub(crate) mod acquire;
 pub(crate) mod held;
-mod holder;
 pub(crate) mod read;
 pub(crate) mod reply;
 pub(crate) mod session;

@@ -6,6 +6,7 @@ pub(crate) mod client_operation;
 pub mod cluster_version;
 pub mod command;
 pub mod description;
+pub mod details;
 pub(crate) mod ids;
 pub mod key_set;
 pub mod key_terms;

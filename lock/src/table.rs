@@ -11,6 +11,7 @@ use crate::transition::Transition;
 
 mod changes;
 mod deadlocks;
+mod details;
 mod invariants;
 mod listing;
 mod read;

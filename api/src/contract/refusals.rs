@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use evermind_lock::details::Blocker;
 use evermind_lock::limits;
 use evermind_lock::mutant;
 use evermind_lock::names::{Key, Owner};
@@ -207,6 +208,23 @@ pub(crate) fn max_hold(
         writer,
         ..Facts::default()
     })
+}
+
+/// Adds the holder or the waiter that blocks an acquire to its "lock held" error.
+pub(crate) fn blocked(problem: Problem, blocker: Blocker, is_multi_key: bool) -> Problem {
+    match blocker {
+        Blocker::Holder {
+            key,
+            description,
+            delay_ms,
+        } => problem.facts(Facts {
+            key: is_multi_key.then_some(key),
+            description,
+            delay: delay_ms,
+            ..Facts::default()
+        }),
+        Blocker::Reservation { key, waiter } => reserved(problem, &key, waiter),
+    }
 }
 
 /// Explains in `problem` that the lock `key` is reserved for a multi-key request.

@@ -6,22 +6,23 @@ use std::time::{Duration, Instant};
 use evermind_advice::retry_costs::{RetrySettings, Wait};
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Acquire, Idempotency};
+use evermind_lock::details::{DetailedDecision, GrantTerms};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
-use evermind_lock::outcome::{Decision, Granted, HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
 use evermind_protocol::{Code, Grant};
 use serde::Serialize;
 use uuid::{NoContext, Timestamp, Uuid};
 
-use super::holder::{describe_holder, show_terms_in_force};
 use super::reply::Reply;
 use super::window;
 use crate::backend::{Backend, PendingAcquire};
 use crate::contract::lock_replies::{Config, share_fields};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
+use crate::contract::refusals::blocked;
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -82,7 +83,7 @@ pub(crate) async fn acquire<B: Backend>(
         idempotency,
     };
     let began = Instant::now();
-    let mut pending = (state.backend).acquire(&caller.identity, acquire);
+    let mut pending = state.backend.acquire(&caller.identity, acquire);
     let wait_ms = match if_queued {
         IfQueued::Wait => window_ms,
         IfQueued::Report => {
@@ -90,12 +91,17 @@ pub(crate) async fn acquire<B: Backend>(
             0
         }
     };
-    let Decision { log_index, outcome } = match decision(state, &mut pending, wait_ms).await {
+    let DetailedDecision {
+        log_index,
+        outcome,
+        details,
+    } = match decision(state, &mut pending, wait_ms).await {
         Ok(decision) => decision,
         // This drops `pending`: if the lock was granted meanwhile, the grant is released.
         Err(problem) => return failed(problem, config),
     };
-    show_limit(state, &caller.identity, &mut config);
+    let details = details.map(|details| *details).unwrap_or_default();
+    config.share.limit = details.pinned_limit.or(config.share.limit);
     let reply = match outcome {
         Outcome::Granted(granted) => {
             if granted.waited_ms > 0 {
@@ -104,7 +110,7 @@ pub(crate) async fn acquire<B: Backend>(
             }
             Reply {
                 advice: advice(state, &caller.identity, &config.key),
-                body: Acquired::Granted(grant(state, &caller.identity, wanted, granted, config)),
+                body: Acquired::Granted(grant(state, wanted, granted, details.terms, config)),
                 log_index,
             }
         }
@@ -123,8 +129,10 @@ pub(crate) async fn acquire<B: Backend>(
                 // already counted.
                 note_wait(state, caller, &config, (window_ms, None), *attempts);
             }
-            let problem = refused(state, log_index, other.clone());
-            let problem = describe_holder(state, &caller.identity, &config, &other, problem);
+            let mut problem = refused(state, log_index, other);
+            if let Some(blocker) = details.blocker {
+                problem = blocked(problem, blocker, config.keys.is_some());
+            }
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
                 // No lock was granted, so there is nothing to release.
@@ -145,7 +153,7 @@ fn config(wanted: &AcquireBody) -> Config {
         retry_attempts: wanted.retry_attempts,
         retry_delay: wanted.retry_delay_ms,
         retry_jitter: wanted.retry_jitter_ms,
-        uuid: (wanted.uuid.clone()).unwrap_or_else(new_holder),
+        uuid: wanted.uuid.clone().unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: wanted.owner.clone(),
         share: share_fields(wanted.lock_mode()),
@@ -163,20 +171,29 @@ fn new_holder() -> Holder {
 /// Builds the response body for a grant.
 fn grant<B: Backend>(
     state: &AppState<B>,
-    identity: &IdentityId,
     wanted: &AcquireBody,
     granted: Granted,
+    terms: Option<GrantTerms>,
     mut config: Config,
 ) -> Grant<Config> {
-    (state.http_metrics.waits).observe(Duration::from_millis(granted.waited_ms));
+    state
+        .http_metrics
+        .waits
+        .observe(Duration::from_millis(granted.waited_ms));
     let expires_in = granted.expires_in_ms;
     mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
-    show_terms_in_force(state, identity, &granted, &mut config);
     config.uuid = granted.holder;
-    let fence_from = wanted.mode.as_ref().and_then(|_| {
-        let resource = resource(identity, &config.key);
-        fence_from(state, &resource, wanted.lock_mode(), granted.fencing_token)
-    });
+    let fence_from = wanted
+        .mode
+        .as_ref()
+        .and_then(|_| fence_from(wanted.lock_mode(), granted.fencing_token, terms.as_ref()));
+    // An earlier request with the same uuid may have set other terms than this request asks for.
+    if let Some(terms) = terms {
+        config.owner = config.owner.and(terms.owner);
+        if granted.waited_ms > 0 {
+            config.fifo &= terms.fifo;
+        }
+    }
     Grant {
         acquired: true,
         lock_acquisition_attempts: granted.attempts,
@@ -195,7 +212,7 @@ async fn decision<B: Backend>(
     state: &AppState<B>,
     pending: &mut B::Pending,
     wait_ms: u64,
-) -> Result<Decision, Problem> {
+) -> Result<DetailedDecision, Problem> {
     let bound = state.limits.answer_margin + Duration::from_millis(wait_ms);
     let deciding = pin!(pending.decision());
     tokio::select! {
@@ -219,17 +236,11 @@ pub(super) fn resource(identity: &IdentityId, key: &Key) -> Resource {
 /// from the lease that clients request for this lock.
 fn advice<B: Backend>(state: &AppState<B>, identity: &IdentityId, key: &Key) -> Option<String> {
     let resource = state.advises.then(|| resource(identity, key))?;
-    let lease_ms = (state.events.statistics).better_lease_ms(&resource, state.cluster_ms())?;
+    let lease_ms = state
+        .events
+        .statistics
+        .better_lease_ms(&resource, state.cluster_ms())?;
     Some(format!("lease={lease_ms}"))
-}
-
-/// Replaces the `limit` in the response if an administrator has overridden the semaphore's limit.
-fn show_limit<B: Backend>(state: &AppState<B>, identity: &IdentityId, config: &mut Config) {
-    if config.share.limit.is_some() {
-        let resource = resource(identity, &config.key);
-        let pinned = state.find_local(|table| table.pinned_limit(&resource));
-        config.share.limit = pinned.or(config.share.limit);
-    }
 }
 
 /// Records an acquire's retry settings, wait time and quota usage, from which
@@ -259,21 +270,14 @@ fn note_wait<B: Backend>(
 
 /// Returns the lowest fencing token that a protected resource should accept from now on. Semaphores
 /// have no such token.
-fn fence_from<B: Backend>(
-    state: &AppState<B>,
-    resource: &Resource,
-    share: LockMode,
-    token: u64,
-) -> Option<u64> {
-    match share {
+fn fence_from(mode: LockMode, token: u64, terms: Option<&GrantTerms>) -> Option<u64> {
+    match mode {
         LockMode::Exclusive => Some(token),
         LockMode::Shared => {
             mutant!(ReaderFencesReaders: return Some(token));
             mutant!(WriterNotFenced: return Some(1));
-            // If the grant has been released or has expired since, it must not fence off the
-            // remaining readers.
-            let from = state.find_local(|table| table.fence_from(resource, token));
-            Some(from.unwrap_or(0))
+            // A grant without terms has already ended, and must not fence off the remaining readers.
+            Some(terms.map_or(0, |terms| terms.fence_from))
         }
         LockMode::Permits { .. } => None,
     }

@@ -5,7 +5,6 @@ use std::pin::pin;
 use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
-use evermind_lock::view::GrantStatus;
 use evermind_protocol::{Extended, Released};
 
 use super::acquire::resource;
@@ -43,18 +42,15 @@ pub(crate) async fn extend<B: Backend>(
             fencing_token,
             expires_in_ms,
         } => {
-            let status =
-                state.find_local(|table| Some(table.grant_status(&resource, fencing_token)));
+            let waiting =
+                state.find_local(|table| table.waiting_behind_shared(&resource, fencing_token));
             let extended = Extended {
                 extended: true,
                 keys: wanted.keys,
                 message: (),
                 expires_in_ms,
                 fencing_token,
-                waiting: match status {
-                    Some(GrantStatus::Sharing { waiting }) => Some(waiting),
-                    _ => None,
-                },
+                waiting,
             };
             Ok(Reply::new(log_index, extended))
         }

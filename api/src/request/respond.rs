@@ -62,10 +62,10 @@ pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem
 }
 
 /// Waits for the result of a Raft proposal. After a timeout the outcome is unknown.
-pub(crate) async fn decision(
+pub(crate) async fn decision<T>(
     bound: Duration,
-    write: impl Future<Output = Result<Decision, NodeError>>,
-) -> Result<Decision, Problem> {
+    write: impl Future<Output = Result<T, NodeError>>,
+) -> Result<T, Problem> {
     let decision = poll_or_timeout(bound, write).await;
     decision
         .unwrap_or(Err(NodeError::Unknown))

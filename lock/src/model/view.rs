@@ -54,20 +54,6 @@ impl PageSize {
     }
 }
 
-/// The status of a grant: exclusive, shared with other holders, or expired and in its lock delay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GrantStatus {
-    /// There are no details to report: the grant is exclusive, or it no longer exists.
-    Plain,
-    /// The lease has expired, but its lock delay still blocks new grants.
-    Delayed,
-    /// The grant is of a shared lock or a semaphore.
-    Sharing {
-        /// The number of waiters with a connected client.
-        waiting: u64,
-    },
-}
-
 /// A held lock. An expired lock appears held until its [`crate::claim::Claim::lock_delay_ms`] has
 /// elapsed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,6 @@ use super::LockTable;
 use super::listing::view;
 use crate::audit::AuditEvent;
 use crate::claim::LockMode;
-use crate::description::Description;
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, OpId};
 use crate::licence::{ApiKeyView, FoundKey, FoundLicence, LicenceView};
 use crate::logout::{Login, LoginGroup};
@@ -15,9 +14,7 @@ use crate::names::{Holder, IdentityId, NodeName, Resource};
 use crate::outcome::{Granted, Refusal};
 use crate::state::locks::grant::Grant;
 use crate::state::locks::waiter::Waiter;
-use crate::view::{
-    GRANTS_SHOWN_MAX, GrantStatus, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes,
-};
+use crate::view::{GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes};
 
 /// The state of one acquire request. A node reads this after installing a Raft snapshot, because it
 /// has missed the events of the log entries that the snapshot covers.
@@ -181,57 +178,12 @@ impl LockTable {
         )
     }
 
-    /// Returns the owner label and metadata of a grant; `None` if it has none or no longer exists.
-    pub fn description(&self, resource: &Resource, fencing_token: u64) -> Option<Description> {
-        let descriptions = &self.state.descriptions;
-        if descriptions.records().len() == 0 {
-            return None;
-        }
-        let grants = &self.state.locks.get(resource)?.grants;
-        let holder = &grants.with_token(fencing_token)?.holder;
-        descriptions
-            .get(&resource.lead(grants.keys()), holder)
-            .cloned()
-    }
-
-    /// Returns the first fencing token issued since the lock was last free: a protected resource
-    /// should reject lower tokens. `None` if the grant with `fencing_token` no longer exists.
-    pub fn fence_from(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
+    /// Returns the number of connected waiters of a shared lock or a semaphore; `None` if the grant
+    /// with `fencing_token` is exclusive or no longer exists.
+    pub fn waiting_behind_shared(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.state.locks.get(resource)?;
-        lock.grants.with_token(fencing_token)?;
-        lock.grants.fence_from()
-    }
-
-    /// Returns whether the grant with `fencing_token` was requested with strict FIFO order; `None`
-    /// if the grant no longer exists.
-    pub fn is_fifo(&self, resource: &Resource, fencing_token: u64) -> Option<bool> {
-        let lock = self.state.locks.get(resource)?;
-        Some(lock.grants.with_token(fencing_token)?.fifo)
-    }
-
-    /// Returns a grant's status: exclusive, shared, or expired and in its lock delay.
-    pub fn grant_status(&self, resource: &Resource, fencing_token: u64) -> GrantStatus {
-        match self.state.locks.get(resource) {
-            Some(lock)
-                if lock
-                    .grants
-                    .delay()
-                    .is_some_and(|(_, token)| token == fencing_token) =>
-            {
-                GrantStatus::Delayed
-            }
-            Some(lock) if lock.grants.options_of(fencing_token).mode != LockMode::Exclusive => {
-                GrantStatus::Sharing {
-                    waiting: lock.queue.waiting() as u64,
-                }
-            }
-            _ => GrantStatus::Plain,
-        }
-    }
-
-    /// Returns a semaphore's administratively set limit, which overrides the limits in acquires.
-    pub fn pinned_limit(&self, resource: &Resource) -> Option<u32> {
-        self.state.pinned_limit(resource)
+        let is_shared = lock.grants.options_of(fencing_token).mode != LockMode::Exclusive;
+        is_shared.then(|| lock.queue.waiting() as u64)
     }
 
     /// Returns a page of a lock's waiters with queue tickets above `after`, in queue order: up to

@@ -170,6 +170,10 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
 }
 
 impl Observer for NodeState {
+    fn inspect(&self, table: &LockTable, entry: &Applied, events: &[Event]) {
+        self.writer.capture_details(table, entry, events);
+    }
+
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
         self.progressed(&progress);
         self.members.send_if_modified(|changes| {

@@ -90,16 +90,18 @@ impl StateMachine {
                     let command = Arc::unwrap_or_clone(proposal.command);
                     let operation = command.operation.map(|operation| operation.id);
                     let decision = state.table.apply(at, command, &mut raised);
+                    let applied = Applied {
+                        log_index: index,
+                        operation,
+                        decision,
+                    };
+                    self.observer.inspect(&state.table, &applied, &raised);
                     self.events
                         .extend(raised.drain(..).map(|event| (index, event)));
                     let lock_events = state.table.take_lock_events();
                     self.lock_events
                         .extend(lock_events.map(|event| (index, event)));
-                    self.applied.push(Applied {
-                        log_index: index,
-                        operation,
-                        decision,
-                    });
+                    self.applied.push(applied);
                 }
             }
             state.last_applied = Some(log_id);

@@ -3,6 +3,7 @@
 use evermind_lock::command::OpId;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Decision, Event};
+use evermind_lock::table::LockTable;
 
 use crate::types::LogId;
 
@@ -35,8 +36,12 @@ pub struct Progress {
 }
 
 /// Receives the results of applied log entries, in log order. Methods are called one at a time,
-/// without holding the lock table's mutex, and must not block.
+/// and must not block. Only [`Observer::inspect`] runs under the lock table's mutex.
 pub trait Observer: Send + Sync + 'static {
+    /// Called after each command, with its events and the table as the command left it. The rest of
+    /// the batch may change the table before [`Observer::applied`] reports the command.
+    fn inspect(&self, _table: &LockTable, _entry: &Applied, _events: &[Event]) {}
+
     /// Called after a batch of entries was applied. Each event comes with the index of its entry.
     /// After a restart, replayed entries are reported again.
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress);

@@ -13,7 +13,8 @@ use evermind_api::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, 
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
 };
-use evermind_lock::names::{IdentityId, Key, Owner};
+use evermind_lock::details::DetailedDecision;
+use evermind_lock::names::{IdentityId, Key, Owner, Resource};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 use evermind_lock::view::{LocksPage, PageSize};
@@ -131,7 +132,8 @@ impl Fake {
     }
 
     fn propose(&self, action: &Action) {
-        (self.state).send_modify(|state| state.proposed.push(action.clone()));
+        self.state
+            .send_modify(|state| state.proposed.push(action.clone()));
     }
 
     async fn outcome(&self, action: Action) -> Result<Outcome, NodeError> {
@@ -193,13 +195,18 @@ fn decided(outcome: Outcome) -> Decision {
 
 pub(crate) struct FakeAcquire {
     fake: Fake,
-    action: Action,
+    resource: Resource,
+    request: Acquire,
     delivered: bool,
 }
 
 impl PendingAcquire for FakeAcquire {
-    async fn decision(&mut self) -> Result<Decision, NodeError> {
-        self.fake.outcome(self.action.clone()).await.map(decided)
+    async fn decision(&mut self) -> Result<DetailedDecision, NodeError> {
+        let action = Action::Acquire(self.request.clone());
+        let outcome = self.fake.outcome(action).await?;
+        let table = &self.fake.state.borrow().table;
+        let details = table.acquire_details(&self.resource, &self.request.claim, &outcome);
+        Ok(decided(outcome).with_details(details))
     }
 
     /// The fake node always reports `Queued`.
@@ -225,13 +232,16 @@ impl Drop for FakeAcquire {
 impl Backend for Fake {
     type Pending = FakeAcquire;
 
-    fn acquire(&self, _: &IdentityId, request: Acquire) -> FakeAcquire {
-        let action = Action::Acquire(request);
-        self.propose(&action);
+    fn acquire(&self, identity: &IdentityId, request: Acquire) -> FakeAcquire {
+        self.propose(&Action::Acquire(request.clone()));
         self.state.send_modify(|state| state.ends.begun += 1);
         FakeAcquire {
             fake: self.clone(),
-            action,
+            resource: Resource {
+                identity: identity.clone(),
+                key: request.claim.keys.first().clone(),
+            },
+            request,
             delivered: false,
         }
     }
@@ -250,7 +260,8 @@ impl Backend for Fake {
         read: impl FnOnce(&LockTable) -> T + Send,
     ) -> Result<T, NodeError> {
         if consistency == Consistency::Linearizable {
-            (self.state).send_modify(|state| state.linearizable_reads += 1);
+            self.state
+                .send_modify(|state| state.linearizable_reads += 1);
             self.check_available()?;
         }
         Ok(read(&self.state.borrow().table))

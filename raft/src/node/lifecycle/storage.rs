@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::Event;
+use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DirLock, Mark, SET_ASIDE_DIR};
 use evermind_storage::disk::Disk;
 use evermind_storage::entry::LogIdRecord;
@@ -24,6 +25,12 @@ use crate::node::state::NodeState;
 pub(crate) struct LateObserver(pub(crate) OnceLock<Arc<NodeState>>);
 
 impl Observer for LateObserver {
+    fn inspect(&self, table: &LockTable, entry: &Applied, events: &[Event]) {
+        if let Some(state) = self.0.get() {
+            state.inspect(table, entry, events);
+        }
+    }
+
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
         if let Some(state) = self.0.get() {
             state.applied(batch, events, progress);

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use evermind_lock::command::{Acquire, Action, Attachment, OpId};
 use evermind_lock::description::Description;
+use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{Decision, Outcome};
+use evermind_lock::outcome::Outcome;
 use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
@@ -153,7 +154,7 @@ impl Acquisition {
     /// [`NodeError::NoLeader`] after 5 s without a leader; [`NodeError::Unknown`] if there is no
     /// result 10 s after the request's wait timeout; [`NodeError::NotUpgraded`],
     /// [`NodeError::TooManyOperations`] or [`NodeError::Stopping`] if it could not be submitted.
-    pub async fn decision(&mut self) -> Result<Decision, NodeError> {
+    pub async fn decision(&mut self) -> Result<DetailedDecision, NodeError> {
         let answer = loop {
             let (operation, before) = match &mut self.stage {
                 Stage::Open { operation, before } => (operation, before),
@@ -176,7 +177,7 @@ impl Acquisition {
                 answer = writer.answer(operation) => answer,
                 log_index = queued, if self.reports_queued => {
                     let outcome = Outcome::Queued;
-                    return Ok(Decision { log_index, outcome });
+                    return Ok(DetailedDecision { log_index, outcome, details: None });
                 }
             };
             let left_queue = answer.is_none() && writer.cancel_acquire(id, &self.gate);
@@ -203,7 +204,7 @@ impl Acquisition {
             }
         };
         let stage = std::mem::replace(&mut self.stage, Stage::Ended);
-        if let Ok(Decision {
+        if let Ok(DetailedDecision {
             outcome: Outcome::Granted(granted),
             ..
         }) = &answer

@@ -14,7 +14,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::lanes::Permit;
-use super::operations::Answer;
 use super::writer::Writer;
 use crate::api::NodeError;
 use crate::shares::{RESERVED_SLOTS, has_room};
@@ -30,6 +29,7 @@ const QUEUED_MAX: usize = SHARED_MAX + RESERVED_SLOTS;
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
 
+type Answer = Result<Decision, NodeError>;
 type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 
 /// The queue of the keep-alive batching task. Dropping it stops the task.

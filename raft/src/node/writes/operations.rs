@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use evermind_lock::command::{Action, Attachment, Command, KeyId, NodeId, OpId, Operation};
+use evermind_lock::command::{Action, Attachment, Claim, Command, KeyId, NodeId, OpId, Operation};
+use evermind_lock::details::{AcquireDetails, DetailedDecision};
 use evermind_lock::limits::OPEN_OPERATIONS_MAX;
-use evermind_lock::outcome::Decision;
 use tokio::sync::oneshot;
 
 pub(crate) use self::applied::FollowUps;
@@ -37,7 +37,7 @@ const RESEND_AFTER_MAX: Duration = Duration::from_secs(8);
 /// cannot see that its commands were applied, so a short timeout would cause needless resends.
 const RESEND_NOT_SERVING_AFTER_MAX: Duration = Duration::from_mins(1);
 
-pub(crate) type Answer = Result<Decision, NodeError>;
+pub(crate) type Answer = Result<DetailedDecision, NodeError>;
 
 pub(crate) type AnswerReceiver = oneshot::Receiver<Answer>;
 
@@ -54,6 +54,8 @@ struct OpenOperation {
     expires: Option<Duration>,
     caller: Option<oneshot::Sender<Answer>>,
     attachment: Option<Attachment>,
+    /// The details for the answer, from the deciding entry until the end of its batch.
+    details: Option<Box<AcquireDetails>>,
     permit: Permit,
     /// The task to wake when this acquire joins the queue of its lock.
     on_queued: Option<Waker>,
@@ -77,6 +79,9 @@ impl OpenOperation {
 struct Wait {
     attachment: Attachment,
     key: KeyId,
+    claim: Claim,
+    /// The details for the answer, from the deciding entry until the end of its batch.
+    details: Option<Box<AcquireDetails>>,
     /// The index of the log entry that queued the acquire.
     log_index: u64,
     caller: oneshot::Sender<Answer>,
@@ -198,6 +203,7 @@ impl Operations {
             expires,
             caller,
             attachment: None,
+            details: None,
             permit: Permit::default(),
             on_queued: None,
         }));

@@ -2,6 +2,8 @@
 
 mod applied;
 mod submit;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,6 +40,7 @@ pub(crate) struct Writer {
     pub(super) leader: watch::Sender<LeaderHint>,
     /// True once this node has applied everything that was committed when it started.
     has_replayed: AtomicBool,
+    /// Locked while the table is locked, so never read the table while holding this mutex.
     operations: Mutex<Operations>,
     unsent: mpsc::UnboundedSender<u64>,
     forwarded: mpsc::Sender<Forwarded>,

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use evermind_lock::command::{Acquire, Resume};
+use evermind_lock::details::DetailedDecision;
 use evermind_lock::limits::IDEMPOTENCY_MS;
 use evermind_lock::metering::retries;
-use evermind_lock::outcome::{Decision, HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 
 use crate::api::NodeError;
 use crate::node::writes::operations::Answer;
@@ -48,7 +49,7 @@ impl Resumable {
         }
         let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
         let attempts = match answer {
-            Ok(Decision {
+            Ok(DetailedDecision {
                 outcome:
                     Outcome::Refused(Refusal::LockHeld {
                         reason: HeldReason::Detached,
@@ -87,7 +88,7 @@ impl Resumable {
 pub(super) fn hides_unknown(answer: &Answer, before: Option<&Answer>) -> bool {
     let is_key_refused = matches!(
         answer,
-        Ok(Decision {
+        Ok(DetailedDecision {
             outcome: Outcome::Refused(
                 Refusal::Unauthorized | Refusal::LicenceInactive | Refusal::KeyExpired
             ),

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Claim, Idempotency, KeyId};
 use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
-use evermind_lock::outcome::{Granted, HeldReason, Refusal};
+use evermind_lock::outcome::{Decision, Granted, HeldReason, Refusal};
 
 use super::*;
 use crate::node::shared::leader_hint::LeaderHint;
@@ -64,11 +64,17 @@ fn detached() -> Decision {
 #[test]
 fn a_detached_wait_resumes_for_the_rest_of_its_window() {
     let waited = Duration::from_secs(100);
-    let (resume, rest) = resumable(false).resume(&Ok(detached()), waited).unwrap();
+    let (resume, rest) = resumable(false)
+        .resume(&Ok(detached().with_details(None)), waited)
+        .unwrap();
     assert_eq!(rest, Duration::from_secs(20));
     assert_eq!((resume.waited_ms, resume.attempts), (100_000, 8));
     assert_eq!(resume.acquire, resumable(false).acquire);
-    assert!(resumable(false).resume(&Ok(detached()), WINDOW).is_none());
+    assert!(
+        resumable(false)
+            .resume(&Ok(detached().with_details(None)), WINDOW)
+            .is_none()
+    );
     let stopping = Err(NodeError::Stopping);
     assert!(resumable(false).resume(&stopping, Duration::ZERO).is_none());
 }
@@ -87,7 +93,7 @@ fn a_wait_with_an_unknown_end_resumes_only_with_an_idempotency_key() {
 #[test]
 fn an_idempotent_wait_does_not_resume_after_its_idempotency_record_may_have_expired() {
     let before = SEND_IDEMPOTENT_WITHIN.saturating_sub(Duration::from_millis(1));
-    for answer in [Ok(detached()), Err(NodeError::Unknown)] {
+    for answer in [Ok(detached().with_details(None)), Err(NodeError::Unknown)] {
         let resume = |waited| resumable(true).resume(&answer, waited);
         assert!(resume(before).is_some());
         assert!(resume(SEND_IDEMPOTENT_WITHIN).is_none());
@@ -103,7 +109,7 @@ fn id(sequence: u64) -> OpId {
 }
 
 /// An acquire whose wait ended as `ended`, and that will resume it.
-fn interrupted(ended: &Answer) -> (Arc<Writer>, ProposerQueue, Acquisition) {
+fn interrupted(ended: &Result<Decision, NodeError>) -> (Arc<Writer>, ProposerQueue, Acquisition) {
     let (writer, queue) = testing::writer();
     let acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
     let mut operations = writer.lock();
@@ -118,6 +124,7 @@ fn interrupted(ended: &Answer) -> (Arc<Writer>, ProposerQueue, Acquisition) {
 async fn a_resume_without_a_leader_does_not_change_how_the_wait_ended() {
     for ended in [Ok(detached()), Err(NodeError::Unknown)] {
         let (_writer, _queue, mut acquisition) = interrupted(&ended);
+        let ended = ended.map(|decision| decision.with_details(None));
         assert_eq!(acquisition.decision().await, ended);
     }
 }
@@ -135,7 +142,7 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
         operations.decided(id(2), &queued(), &mut FollowUps::default());
     };
     let (answer, ()) = tokio::join!(acquisition.decision(), share);
-    assert_eq!(answer, Ok(detached()));
+    assert_eq!(answer, Ok(detached().with_details(None)));
     assert!(writer.lock().has_open(), "it leaves the queue");
 }
 
@@ -200,7 +207,10 @@ async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
         .lock()
         .decided(id(1), &queued(), &mut FollowUps::default());
     let (answer, acquisition) = deciding.await.unwrap();
-    assert_eq!((answer, began.elapsed()), (Ok(queued()), Duration::ZERO));
+    assert_eq!(
+        (answer, began.elapsed()),
+        (Ok(queued().with_details(None)), Duration::ZERO)
+    );
     assert!(!writer.lock().has_open());
     drop(acquisition);
     assert!(writer.lock().has_open(), "it leaves the queue");

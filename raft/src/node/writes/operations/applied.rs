@@ -3,8 +3,10 @@
 use evermind_lock::command::{Attachment, KeyId, OpId};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Decision, Event, Outcome};
+use evermind_lock::table::LockTable;
 
-use super::{Answer, Operations, Wait};
+use super::{Operations, Wait};
+use crate::api::NodeError;
 
 /// Commands to submit after a batch of entries was applied.
 #[derive(Default)]
@@ -18,6 +20,31 @@ pub(crate) struct FollowUps {
 impl Operations {
     fn is_own(&self, operation: OpId) -> bool {
         operation.node == self.node && operation.incarnation == self.incarnation
+    }
+
+    /// Keeps the details of `outcome` for the answer, if `operation` is an unanswered acquire.
+    pub(crate) fn capture_details(
+        &mut self,
+        table: &LockTable,
+        operation: OpId,
+        outcome: &Outcome,
+    ) {
+        if !self.is_own(operation) {
+            return;
+        }
+        // The first outcome is the answer, so a duplicate later in the batch changes nothing.
+        if let Some(open) = self.slot(operation.sequence) {
+            if open.details.is_none()
+                && let Some(attachment) = &open.attachment
+                && let Some(acquire) = open.action.as_acquire()
+            {
+                open.details = table.acquire_details(&attachment.resource, &acquire.claim, outcome);
+            }
+        } else if let Some(wait) = self.waits.get_mut(&operation.sequence)
+            && wait.details.is_none()
+        {
+            wait.details = table.acquire_details(&wait.attachment.resource, &wait.claim, outcome);
+        }
     }
 
     pub(crate) fn decided(
@@ -60,6 +87,9 @@ impl Operations {
             let wait = Wait {
                 attachment,
                 key: acquire.caller,
+                claim: acquire.claim.clone(),
+                // A later entry of this batch may have ended the wait.
+                details: open.details,
                 log_index: decision.log_index,
                 caller,
                 is_unconfirmed,
@@ -71,7 +101,7 @@ impl Operations {
             return;
         }
         // 4. Answer the caller. If it has disconnected just now, release the lock.
-        if let Err(Ok(decision)) = caller.send(Ok(decision.clone()))
+        if let Err(Ok(decision)) = caller.send(Ok(decision.clone().with_details(open.details)))
             && let (Outcome::Granted(_), Some(attachment)) = (decision.outcome, open.attachment)
         {
             follow_ups.abandon.push(attachment);
@@ -107,17 +137,21 @@ impl Operations {
         }
         let sequence = operation.sequence;
         let caller = match self.waits.remove(&sequence) {
-            Some(wait) => Some(wait.caller),
+            Some(wait) => Some((wait.caller, wait.details)),
             // The wait began in a snapshot, so its first decision was never reported. Its end
             // answers it.
-            None => self.take(sequence).and_then(|open| open.caller),
+            None => self
+                .take(sequence)
+                .and_then(|open| Some((open.caller?, open.details))),
         };
         let holder = match &decision.outcome {
             Outcome::Granted(granted) => Some(granted.holder.clone()),
             _ => None,
         };
         evermind_lock::mutant!(GrantNotReported, one in 8: if holder.is_some() { std::mem::forget(caller); return; });
-        let is_answered = caller.is_some_and(|caller| caller.send(Ok(decision)).is_ok());
+        let is_answered = caller.is_some_and(|(caller, details)| {
+            caller.send(Ok(decision.with_details(details))).is_ok()
+        });
         // The client has disconnected, and the cluster does not know it yet.
         if let (false, Some(holder)) = (is_answered, holder) {
             follow_ups.abandon.push(Attachment {
@@ -168,8 +202,9 @@ impl Operations {
     }
 
     /// Sends `answer` to the caller of a queued acquire, and stops tracking the acquire.
-    pub(crate) fn resolve(&mut self, sequence: u64, answer: Answer) {
+    pub(crate) fn resolve(&mut self, sequence: u64, answer: Result<Decision, NodeError>) {
         if let Some(wait) = self.waits.remove(&sequence) {
+            let answer = answer.map(|decision| decision.with_details(wait.details));
             // If the caller has disconnected, its acquisition has abandoned the wait already.
             let _ = wait.caller.send(answer);
         }

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{Acquire, Claim};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
-use evermind_lock::outcome::{Granted, Outcome};
+use evermind_lock::outcome::{Decision, Granted, Outcome};
 
 use super::*;
 
@@ -85,7 +85,7 @@ async fn an_operation_is_sent_to_a_new_leader_under_the_same_id() {
     let second = operations.send(id.sequence, LEADER_3, now).unwrap();
     assert_eq!(first.operation.unwrap().id, second.operation.unwrap().id);
     operations.decided(id, &granted(), &mut FollowUps::default());
-    assert_eq!(answered.await.unwrap(), Ok(granted()));
+    assert_eq!(answered.await.unwrap(), Ok(granted().with_details(None)));
     assert!(operations.due(LEADER_2, now).is_empty());
 }
 
@@ -204,7 +204,7 @@ async fn a_wait_ends_by_its_event() {
     operations.decided(id, &queued(), &mut FollowUps::default());
     assert_eq!(operations.waits.len(), 1);
     operations.wait_ended(id, &resource(), granted(), &mut FollowUps::default());
-    assert_eq!(answered.await.unwrap(), Ok(granted()));
+    assert_eq!(answered.await.unwrap(), Ok(granted().with_details(None)));
     assert!(operations.waits.is_empty());
 }
 
@@ -217,7 +217,7 @@ async fn a_wait_that_began_within_a_snapshot_is_answered_by_its_end() {
     let mut follow_ups = FollowUps::default();
     operations.wait_ended(id, &resource(), granted(), &mut follow_ups);
     assert!(follow_ups.abandon.is_empty(), "its caller is still here");
-    assert_eq!(answered.await.unwrap(), Ok(granted()));
+    assert_eq!(answered.await.unwrap(), Ok(granted().with_details(None)));
     // The decision of a resend that was in flight.
     operations.decided(id, &granted(), &mut follow_ups);
     assert!(follow_ups.abandon.is_empty());
@@ -233,7 +233,7 @@ async fn a_wait_that_began_within_a_snapshot_and_was_sent_again_is_answered_once
     operations.decided(id, &queued(), &mut follow_ups);
     operations.wait_ended(id, &resource(), granted(), &mut follow_ups);
     assert!(follow_ups.abandon.is_empty());
-    assert_eq!(answered.await.unwrap(), Ok(granted()));
+    assert_eq!(answered.await.unwrap(), Ok(granted().with_details(None)));
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Answers operations when this node applies their entries, or installs a snapshot.
 
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, OpId};
 use evermind_lock::outcome::{Decision, Event, Outcome};
-use evermind_lock::table::AttachmentState;
+use evermind_lock::table::{AttachmentState, LockTable};
 use evermind_storage::state_machine::Applied;
 
 use super::Writer;
@@ -10,6 +10,27 @@ use crate::api::NodeError;
 use crate::node::writes::operations::FollowUps;
 
 impl Writer {
+    /// Reads the details for each acquire of this node that `entry` grants or refuses.
+    pub(crate) fn capture_details(&self, table: &LockTable, entry: &Applied, events: &[Event]) {
+        let capture = |id: OpId, outcome: &Outcome| {
+            if id.node == self.node && matches!(outcome, Outcome::Granted(_) | Outcome::Refused(_))
+            {
+                self.lock().capture_details(table, id, outcome);
+            }
+        };
+        for event in events {
+            if let Event::WaitEnded {
+                operation, outcome, ..
+            } = event
+            {
+                capture(*operation, outcome);
+            }
+        }
+        if let Some(operation) = entry.operation {
+            capture(operation, &entry.decision.outcome);
+        }
+    }
+
     pub(crate) fn applied(&self, batch: &[Applied], events: &[(u64, Event)], applied: u64) {
         let mut follow_ups = FollowUps::default();
         let mut operations = self.lock();
@@ -73,10 +94,16 @@ impl Writer {
                     self.submit_internal(Action::Reattach(attachment));
                     continue;
                 }
-                AttachmentState::Holds(granted) if is_allowed => Ok(Decision {
-                    log_index: applied,
-                    outcome: Outcome::Granted(granted),
-                }),
+                AttachmentState::Holds(granted) if is_allowed => {
+                    let outcome = Outcome::Granted(granted);
+                    let id = attachment.operation;
+                    self.table
+                        .read(|table| self.lock().capture_details(table, id, &outcome));
+                    Ok(Decision {
+                        log_index: applied,
+                        outcome,
+                    })
+                }
                 // The API key was revoked after the grant, so the client could not release it.
                 AttachmentState::Holds(_) => {
                     self.submit_internal(Action::Abandon(attachment.clone()));

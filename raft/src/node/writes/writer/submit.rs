@@ -69,9 +69,13 @@ impl Writer {
         permit: Permit,
     ) -> Result<Decision, NodeError> {
         let mut submitted = self.submit(action, permit, Duration::ZERO, None, |_| None)?;
-        self.answer(&mut submitted).await.unwrap_or_else(|| {
+        let answer = self.answer(&mut submitted).await.unwrap_or_else(|| {
             self.lock().cancel(submitted.id.sequence);
             submitted.close(NodeError::Unknown)
+        })?;
+        Ok(Decision {
+            log_index: answer.log_index,
+            outcome: answer.outcome,
         })
     }
 
