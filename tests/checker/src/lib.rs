@@ -13,8 +13,6 @@ pub mod linearize;
 pub mod log_checker;
 pub mod records;
 pub mod rules;
-#[cfg(test)]
-mod simulated;
 pub mod spec;
 pub mod stored;
 pub mod verdict;
