@@ -1,4 +1,4 @@
-//! The rules of the locks through the public interface: scripts, random histories, bounds.
+//! The rules of the locks through the public interface: scripts, fairness, bounds.
 
 #![allow(clippy::unwrap_used)]
 
@@ -8,7 +8,6 @@ mod bounds;
 mod deadlocks;
 mod fairness;
 mod formats;
-mod histories;
 mod line;
 mod log;
 mod masses;

@@ -5,6 +5,7 @@
 
 mod coverage;
 mod key_expiry;
+mod observer;
 mod plans;
 mod request_records;
 mod writer;

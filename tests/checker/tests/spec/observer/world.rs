@@ -12,7 +12,9 @@ use evermind_lock::table::{ApplyBudget, EntryContext, Frozen, LockTable};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
-use crate::formats::decoded;
+fn decoded<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+    evermind_storage::codec::decode(&evermind_storage::codec::encode(value)).unwrap()
+}
 
 mod commands;
 mod grants;

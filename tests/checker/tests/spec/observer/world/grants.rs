@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
 use super::World;
-use crate::histories::steps::identity;
+use crate::observer::steps::identity;
 
 /// One grant, as the clients know it.
 #[derive(Debug, Clone)]

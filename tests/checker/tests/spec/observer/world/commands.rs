@@ -8,7 +8,7 @@ use evermind_lock::names::{Holder, Key, Resource};
 use proptest::prelude::*;
 
 use super::{Server, World};
-use crate::histories::steps::{DAY_MS, LIMITED, What, idempotency, identity, licence_of, name};
+use crate::observer::steps::{DAY_MS, LIMITED, What, idempotency, identity, licence_of, name};
 
 /// The licence key of an API key's licence.
 pub(super) fn licence_key(caller: u8) -> KeyHash {
