@@ -210,7 +210,7 @@ async fn a_change_without_a_known_outcome_is_a_line_too() {
 async fn the_outcome_is_recorded_after_the_client_disconnected() {
     let server = Server::start(Answer::Wait).await;
     let request = format!(
-        "DELETE /admin/locks/acme/k?fencingToken=1 HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n"
+        "DELETE /admin/locks/acme?key=k&fencingToken=1 HTTP/1.1\r\nhost: t\r\nauthorization: Bearer {ADMIN_TOKEN}\r\n\r\n"
     );
     let mut stream = server.send(request).await;
     until(|| !server.fake.commands().is_empty()).await;
@@ -247,20 +247,22 @@ async fn the_access_log_omits_a_key_in_the_query() {
 #[tokio::test]
 async fn long_names_do_not_displace_other_details() {
     let server = Server::start(Answer::Grant).await;
-    let lock = format!("/admin/locks/{}/{}", "i".repeat(64), "%22".repeat(512));
+    let identity = "i".repeat(64);
+    let key = "%22".repeat(512);
+    let lock = format!("/admin/locks/{identity}?key={key}");
     let reason = "r".repeat(256);
     // Each is written as an escape sequence of 8 bytes.
     let name = "\u{200b}".repeat(42);
     for (method, path, body, end) in [
         (
             "DELETE",
-            format!("{lock}?fencingToken=7&reason={reason}"),
+            format!("{lock}&fencingToken=7&reason={reason}"),
             None,
             format!("…\" token=7 reason=\"{reason}\""),
         ),
         (
             "DELETE",
-            format!("{lock}/waiters/8"),
+            format!("/admin/waiters/{identity}/8?key={key}"),
             None,
             "…\" ticket=8".into(),
         ),

@@ -61,10 +61,10 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
         server.fake.claim(ACME, "a/b", holder);
     }
     server.fake.advance(1_500);
-    let lock = "/admin/locks/acme/a%2Fb";
+    let lock = "/admin/locks/acme?key=a%2Fb";
     assert_eq!(server.admin("GET", lock, None).await.json()["key"], "a/b");
     let waiters = server
-        .admin("GET", &format!("{lock}/waiters?limit=1"), None)
+        .admin("GET", "/admin/waiters/acme?key=a%2Fb&limit=1", None)
         .await;
     assert_eq!(
         waiters.body,
@@ -73,7 +73,7 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
     let released = server
         .admin(
             "DELETE",
-            &format!("{lock}?fencingToken=42&reason=it+hangs"),
+            &format!("{lock}&fencingToken=42&reason=it+hangs"),
             None,
         )
         .await;
@@ -82,7 +82,7 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
         r#"{"released":true,"fencingToken":42,"owner":"bob"}"#
     );
     let evicted = server
-        .admin("DELETE", &format!("{lock}/waiters/8"), None)
+        .admin("DELETE", "/admin/waiters/acme/8?key=a%2Fb", None)
         .await;
     assert_eq!(evicted.status, 204);
     assert_eq!(
@@ -102,9 +102,9 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
         ]
     );
     for path in [
-        "/admin/locks/acme/k",
-        "/admin/locks/acme/k?fencingToken=x",
-        "/admin/locks/a%20b/k",
+        "/admin/locks/acme?key=k",
+        "/admin/locks/acme?key=k&fencingToken=x",
+        "/admin/locks/a%20b?key=k",
     ] {
         assert_eq!(
             server.admin("DELETE", path, None).await.status,
@@ -117,8 +117,8 @@ async fn the_operator_reads_and_releases_the_locks_of_every_identity() {
 #[tokio::test]
 async fn an_api_key_needs_a_permission_to_force_a_release() {
     let server = Server::start(Answer::Grant).await;
-    assert_eq!(server.get("/v1/locks/k/waiters").await.status, 200);
-    for path in ["/v1/locks/k?fencingToken=42", "/v1/locks/k/waiters/8"] {
+    assert_eq!(server.get("/v1/waiters?key=k").await.status, 200);
+    for path in ["/v1/locks?key=k&fencingToken=42", "/v1/waiters/8?key=k"] {
         let reply = server.call("DELETE", path, API_KEY, None).await;
         assert_eq!(reply.error(), (403, "forbidden"), "{path}");
     }
@@ -128,7 +128,7 @@ async fn an_api_key_needs_a_permission_to_force_a_release() {
 #[tokio::test]
 async fn a_semaphore_limit_can_be_changed() {
     let server = Server::start(Answer::Grant).await;
-    let pool = "/admin/locks/acme/pool";
+    let pool = "/admin/locks/acme?key=pool";
     let changed = server.admin("PATCH", pool, Some(r#"{"limit":3}"#)).await;
     assert_eq!(
         (changed.status, changed.body.as_str()),
@@ -144,7 +144,12 @@ async fn a_semaphore_limit_can_be_changed() {
         assert_eq!(refused.status, 400, "{wrong}");
     }
     let forbidden = server
-        .call("PATCH", "/v1/locks/pool", API_KEY, Some(r#"{"limit":3}"#))
+        .call(
+            "PATCH",
+            "/v1/locks?key=pool",
+            API_KEY,
+            Some(r#"{"limit":3}"#),
+        )
         .await;
     assert_eq!(forbidden.status, 403);
     assert_eq!(server.fake.commands(), ["limit 3 of pool"]);
@@ -161,7 +166,7 @@ async fn the_response_has_the_pinned_limit() {
     let server = Server::start(Answer::Apply).await;
     let limit = Some(r#"{"limit":8}"#);
     server
-        .admin("PATCH", "/admin/locks/tests/pinned", limit)
+        .admin("PATCH", "/admin/locks/tests?key=pinned", limit)
         .await;
     for (key, limit) in [("pinned", 8), ("other", 3)] {
         let body = format!(r#"{{"key":"{key}","limit":3,"permits":2}}"#);
@@ -173,7 +178,7 @@ async fn the_response_has_the_pinned_limit() {
 #[tokio::test]
 async fn the_reason_of_a_forced_release_can_be_in_the_body() {
     let server = Server::start(Answer::Grant).await;
-    let path = "/admin/locks/acme/k?fencingToken=42";
+    let path = "/admin/locks/acme?key=k&fencingToken=42";
     for (body, status) in [(r#"{"reason":"it hangs"}"#, 200), (r#"{"why":"x"}"#, 400)] {
         assert_eq!(
             server.admin("DELETE", path, Some(body)).await.status,
@@ -187,11 +192,11 @@ async fn the_reason_of_a_forced_release_can_be_in_the_body() {
 async fn the_operator_can_read_stale_state() {
     let server = Server::start(Answer::Grant).await;
     for path in [
-        "/admin/locks/tests",
-        "/admin/locks/tests/k",
-        "/admin/sessions",
+        "/admin/locks/tests?",
+        "/admin/locks/tests?key=k&",
+        "/admin/sessions?",
     ] {
-        for (query, reads) in [("?consistency=stale", 0), ("", 1)] {
+        for (query, reads) in [("consistency=stale", 0), ("", 1)] {
             let before = server.fake.linearizable_reads();
             let reply = server.admin("GET", &format!("{path}{query}"), None).await;
             assert_eq!(

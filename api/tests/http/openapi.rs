@@ -144,7 +144,7 @@ async fn successful_responses_have_every_documented_property() {
         ),
         ("POST /v1/sessions", r#"{"ttl":5000}"#, "SessionResponse"),
         (
-            "DELETE /admin/locks/tests/lost?fencingToken=2",
+            "DELETE /admin/locks/tests?key=lost&fencingToken=2",
             "",
             "ForceReleaseResponse",
         ),
@@ -172,7 +172,7 @@ async fn successful_responses_have_every_documented_property() {
         ("GET /v1/locks/delayed", "", "LockView"),
         ("GET /v1/locks/several", "", "LockView"),
         (
-            "DELETE /admin/locks/tests/k?fencingToken=1",
+            "DELETE /admin/locks/tests?key=k&fencingToken=1",
             "",
             "ForceReleaseResponse",
         ),

@@ -215,7 +215,7 @@ async fn unknown_paths_and_methods_are_problems() {
         ("TRACE", "/lock/acquire", Some("POST")),
         ("BREW", "/lock/acquire", Some("POST")),
         ("POST", "/v1/locks", Some("GET,HEAD,PATCH,DELETE")),
-        ("DELETE", "/v1/locks/k/waiters", Some("GET,HEAD")),
+        ("DELETE", "/v1/waiters", Some("GET,HEAD")),
         ("POST", "/livez", Some("GET,HEAD")),
     ] {
         let reply = server.anonymous(method, path).await;

@@ -28,16 +28,9 @@ async fn a_session_is_opened_kept_and_closed_under_one_id() {
     assert_eq!((kept.status, kept.json()), (200, body.clone()));
     let closed = server.post("/v1/sessions/close", &named).await;
     assert_eq!((closed.status, closed.body.as_str()), (204, ""));
-    let path = format!("/v1/sessions/{id}");
-    let kept = server
-        .call("POST", &format!("{path}/keepalive"), API_KEY, None)
-        .await;
-    assert_eq!((kept.status, kept.json()), (200, body.clone()));
-    let closed = server.call("DELETE", &path, API_KEY, None).await;
-    assert_eq!((closed.status, closed.body.as_str()), (204, ""));
     let steps = server.fake.commands();
     assert!(steps[0].contains("ttl_ms: 5000") && steps[0].contains("ann"));
-    assert_eq!(steps[1..], ["session KeepAlive", "session Close"].repeat(2));
+    assert_eq!(steps[1..], ["session KeepAlive", "session Close"]);
 
     let lock = format!(r#"{{"key":"k","session":"{id}"}}"#);
     let granted = server.post("/lock/acquire", &lock).await;
@@ -72,14 +65,16 @@ async fn invalid_requests_about_sessions_are_refused() {
         let reply = server.post(path, body).await;
         assert_eq!(reply.error(), (400, "invalid_request"), "{path} {body}");
     }
-    let (hard, soft) = (r#"{"session":"7"}"#, r#"{"session":"7","softFail":true}"#);
-    for (method, path, body, status) in [
-        ("POST", "/v1/sessions/keepalive", Some(hard), 404),
-        ("POST", "/v1/sessions/close", Some(soft), 200),
-        ("DELETE", "/v1/sessions/7", None, 404),
-        ("POST", "/v1/sessions/evs_00/keepalive", None, 404),
+    for (path, body, status) in [
+        ("/v1/sessions/keepalive", r#"{"session":"7"}"#, 404),
+        ("/v1/sessions/keepalive", r#"{"session":"evs_00"}"#, 404),
+        (
+            "/v1/sessions/close",
+            r#"{"session":"7","softFail":true}"#,
+            200,
+        ),
     ] {
-        let reply = server.call(method, path, API_KEY, body).await;
+        let reply = server.post(path, body).await;
         assert_eq!(reply.error(), (status, "session_not_found"), "{path}");
     }
     let reply = server.call("POST", "/v1/sessions", "evk_wrong", Some(OPEN));
@@ -90,8 +85,8 @@ async fn invalid_requests_about_sessions_are_refused() {
 async fn refusals_of_sessions_have_their_codes() {
     let over = Refusal::SessionNotFound { attempts: 0 };
     let server = Server::start(refuse(over)).await;
-    let path = "/v1/sessions/evs_000102030405060708090a0b0c0d0e0f/keepalive";
-    let reply = server.call("POST", path, API_KEY, None).await;
+    let named = r#"{"session":"evs_000102030405060708090a0b0c0d0e0f"}"#;
+    let reply = server.post("/v1/sessions/keepalive", named).await;
     assert_eq!(reply.error(), (404, "session_not_found"));
 
     server.fake.answer(refuse(Refusal::SessionLock));
@@ -204,7 +199,7 @@ async fn a_session_is_closed_by_force_under_its_name() {
         assert_eq!(reply.status, status, "{name}: {reply:?}");
     }
     let free = server
-        .admin("GET", "/admin/locks/acme/ci%2Fjob", None)
+        .admin("GET", "/admin/locks/acme?key=ci%2Fjob", None)
         .await;
     assert_eq!(free.status, 404);
     for (identity, name, status) in [
@@ -244,7 +239,7 @@ async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
     let mut lost = Vec::new();
     for key in ["ci", "prod"] {
         let token = lock(&server, &acme, &session, key).await;
-        let path = format!("/admin/locks/acme/{key}?fencingToken={token}&reason=hung");
+        let path = format!("/admin/locks/acme?key={key}&fencingToken={token}&reason=hung");
         assert_eq!(server.admin("DELETE", &path, None).await.status, 200);
         lost.insert(
             0,

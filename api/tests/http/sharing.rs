@@ -225,7 +225,9 @@ async fn a_reserved_lock_names_its_waiter() {
         ),
         (server.get("/v1/locks/free").await, 404),
         (
-            server.admin("GET", "/admin/locks/tests/free", None).await,
+            server
+                .admin("GET", "/admin/locks/tests?key=free", None)
+                .await,
             404,
         ),
     ] {
@@ -268,7 +270,7 @@ async fn reads_omit_the_keys_outside_the_prefix() {
         ("/v1/locks/ci", "/keys"),
         ("/v1/locks?key=ci", "/keys"),
         ("/v1/locks?prefix=ci", "/locks/0/keys"),
-        ("/v1/locks/ci/waiters", "/waiters/0/keys"),
+        ("/v1/waiters?key=ci", "/waiters/0/keys"),
     ] {
         for (api_key, shown) in [(&acme, &keys[..]), (&ci, &keys[..1])] {
             let reply = server.call("GET", path, api_key, None).await.json();

@@ -61,7 +61,7 @@ describe.concurrent('a session', () => {
     expect(session.name).toMatch(/^ses_\d+$/);
     const { fencingToken } = await evermind.acquire({ key: 'session-forced', session: session.id });
     const { adminToken, endpoints } = shared();
-    const path = `/admin/locks/default/session-forced?fencingToken=${fencingToken}&reason=stuck`;
+    const path = `/admin/locks/default?key=session-forced&fencingToken=${fencingToken}&reason=stuck`;
     const headers = { Authorization: `Bearer ${adminToken}` };
     expect((await fetch(`${endpoints[0] ?? ''}${path}`, { method: 'DELETE', headers })).status).toBe(200);
     await until('a keep-alive reports it', () => session.forceReleased.length > 0);

@@ -171,7 +171,7 @@ fn limit_changes(clients: &[Client]) -> Statuses {
     flood(clients, connections(), lasting(), move |number, step| {
         let limit = format!(r#"{{"limit":{}}}"#, 3 + step % 2);
         Some(match number {
-            0..6 => ("PATCH", "/v1/locks/pool", limit),
+            0..6 => ("PATCH", "/v1/locks?key=pool", limit),
             _ => acquire(wait),
         })
     })

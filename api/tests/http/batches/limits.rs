@@ -145,7 +145,7 @@ async fn a_long_list_of_forced_releases_is_left_to_a_single_keep_alive() {
         let grant = post("/lock/acquire", lock).await.json();
         let (token, reason) = (&grant["fencingToken"], "%22".repeat(256));
         let key = key.replace('"', "%22");
-        let path = format!("/admin/locks/acme/{key}?fencingToken={token}&reason={reason}");
+        let path = format!("/admin/locks/acme?key={key}&fencingToken={token}&reason={reason}");
         assert_eq!(server.admin("DELETE", &path, None).await.status, 200);
         let reply = post("/v1/batch", operations.clone()).await;
         assert!(reply.body.len() < 1 << 20);

@@ -60,7 +60,7 @@ async fn a_preflight_returns_the_methods_of_the_path() {
     let server = open_to(&["https://other.example", APP]).await;
     for (path, methods) in [
         ("/lock/acquire", "POST"),
-        ("/v1/locks/k", "GET,HEAD,PATCH,DELETE"),
+        ("/v1/locks", "GET,HEAD,PATCH,DELETE"),
         ("/api-key", "GET,HEAD,POST,DELETE"),
         ("/openapi.json", "GET,HEAD"),
     ] {

@@ -111,9 +111,9 @@ async fn locks(c: &Caller) {
         "uuid_in_use",
         c.acquire("held", "holder", other_terms).await,
     );
-    let path = "/v1/locks/held/waiters/999999";
+    let path = "/v1/waiters/999999?key=held";
     expect("waiter_not_found", c.delete(path).await);
-    let path = "/v1/locks/held?fencingToken=999999";
+    let path = "/v1/locks?key=held&fencingToken=999999";
     expect("token_mismatch", c.delete(path).await);
 
     let shared = json!({"mode": "shared"});
@@ -147,7 +147,7 @@ async fn semaphores(c: &Caller) {
     expect("kind_mismatch", c.acquire("held", "other", of(3)).await);
     expect("", c.acquire("pool", "holder", of(3)).await);
     expect("limit_mismatch", c.acquire("pool", "other", of(4)).await);
-    let lower = async { drop(c.call(Method::PATCH, "/v1/locks/pool", of(2)).await) };
+    let lower = async { drop(c.call(Method::PATCH, "/v1/locks?key=pool", of(2)).await) };
     let wait = acquire("pool", "large", &json!({"limit": 3, "permits": 3}));
     expect("limit_mismatch", c.interrupt(wait, lower).await);
 }
@@ -176,7 +176,7 @@ async fn api_keys(c: &Caller, licence_key: &Value) {
     });
     let limited = c.with_new_key(wanted).await;
     let limited = limited.expect("a healthy cluster issues API keys");
-    let path = "/v1/locks/held?fencingToken=1";
+    let path = "/v1/locks?key=held&fencingToken=1";
     expect("forbidden", limited.delete(path).await);
     let read = limited.call(Method::GET, "/v1/locks/held", Value::Null);
     expect("forbidden", read.await);

@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::{Operator, TENANT, identity};
 
-/// The path of a lock, and its name in the history.
+/// The path and query of a lock, and its name in the history.
 fn lock(tenant: bool, key: &str) -> (String, String) {
-    let path = format!("/admin/locks/{}/{key}", identity(tenant));
+    let path = format!("/admin/locks/{}?key={key}", identity(tenant));
     if tenant {
         (path, format!("{TENANT}:{key}"))
     } else {
@@ -21,12 +21,13 @@ impl Operator<'_> {
     pub(in crate::clients) async fn intervene(&mut self, tenant: bool, key: &str) {
         let (lock, name) = lock(tenant, key);
         if self.rng.chance(300) {
+            let queue = format!("/admin/waiters/{}", identity(tenant));
             let waiters = self
-                .call(Method::GET, &format!("{lock}/waiters"), None)
+                .call(Method::GET, &format!("{queue}?key={key}"), None)
                 .await;
             let ticket = waiters.and_then(|page| page["waiters"][0]["ticket"].as_u64());
             if let Some(ticket) = ticket {
-                let path = format!("{lock}/waiters/{ticket}");
+                let path = format!("{queue}/{ticket}?key={key}");
                 self.call(Method::DELETE, &path, None).await;
             }
             return;
@@ -52,7 +53,7 @@ impl Operator<'_> {
             history.forced.push(forced);
             history.forced.len() - 1
         });
-        let path = format!("{lock}?fencingToken={token}&reason=it+hangs");
+        let path = format!("{lock}&fencingToken={token}&reason=it+hangs");
         let confirmed = self.call(Method::DELETE, &path, None).await;
         let confirmed = confirmed.map(|_| clients.now());
         clients
