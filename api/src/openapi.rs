@@ -14,7 +14,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{Components, InfoBuilder, LicenseBuilder, OpenApi, RefOr};
 
-use crate::request::parameters::{Identity, KeyQuery};
+use crate::request::parameters::Identity;
 use crate::routes::operations;
 
 const ABOUT: &str = "A distributed lock server with leases, queues and fencing tokens. Every node \
@@ -89,38 +89,27 @@ fn document() -> OpenApi {
     document
 }
 
-/// Returns an operation and its other forms, with their paths. An operation with the tag
-/// `lock-admin` has four: with the key in the path or the query, under `/v1` or `/admin`.
+/// Returns the operations of a handler, with their paths. A handler with the tag `lock-admin`
+/// serves API keys under `/v1`, and operators under `/admin`.
 fn forms(path: &str, operation: Operation) -> Vec<(String, Operation)> {
     if operation.tags.as_deref().unwrap_or_default() != ["lock-admin"] {
         return vec![(path.to_owned(), operation)];
     }
-    let in_query = with_key_in_query(path, operation.clone());
-    let forms = [(path.to_owned(), operation), in_query].map(|(path, operation)| {
-        let twin = for_operator(&path, operation.clone());
-        [(path, operation), twin]
-    });
-    forms.into_iter().flatten().collect()
-}
-
-/// Moves the first parameter of an operation, the lock key, from the path to the query.
-fn with_key_in_query(path: &str, mut operation: Operation) -> (String, Operation) {
-    (operation.operation_id.get_or_insert_default()).push_str("ByQuery");
-    operation.description.get_or_insert_default().push_str(
-        "\n\nThis form has the key in the query, so it works for every key, also behind a proxy \
-        that rewrites paths.",
-    );
-    let key = KeyQuery::into_params(|| None).remove(0);
-    operation.parameters.get_or_insert_default()[0] = RefOr::T(key);
-    let path = path.replace("/locks/{key}/waiters", "/waiters");
-    (path.replace("/{key}", ""), operation)
+    let twin = for_operator(path, operation.clone());
+    vec![(path.to_owned(), operation), twin]
 }
 
 /// Converts an operation under `/v1` to its form under `/admin`.
 fn for_operator(path: &str, mut operation: Operation) -> (String, Operation) {
-    (operation.operation_id.get_or_insert_default()).push_str("AsOperator");
+    operation
+        .operation_id
+        .get_or_insert_default()
+        .push_str("AsOperator");
     let identity = Identity::into_params(|| None).remove(0);
-    (operation.parameters.get_or_insert_default()).insert(0, RefOr::T(identity));
+    operation
+        .parameters
+        .get_or_insert_default()
+        .insert(0, RefOr::T(identity));
     let path = path.replace("/v1/locks", "/admin/locks/{identity}");
     let path = path.replace("/v1/waiters", "/admin/waiters/{identity}");
     (path, operation)

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod delivery;
 pub(crate) mod events;
+pub(crate) mod fallback;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod licences;
@@ -76,9 +77,7 @@ documented_routes! {
     "/lock/release" => post(locks::release);
     "/v1/batch" => post(batch::decide);
     "/v1/locks" => get(read::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/v1/locks/{key}" => get(read::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/v1/locks/{key}/waiters" => get(lock_admin::waiters);
-    "/v1/locks/{key}/waiters/{ticket}" => delete(lock_admin::evict);
+    "/v1/locks/{key}" => get(read::lock);
     "/v1/waiters" => get(lock_admin::waiters);
     "/v1/waiters/{ticket}" => delete(lock_admin::evict);
     "/v1/blockers" => get(deadlocks::blockers);
@@ -86,8 +85,7 @@ documented_routes! {
     "/v1/sessions" => get(session_admin::list), post(sessions::open);
     "/v1/sessions/keepalive" => post(sessions::keep_alive);
     "/v1/sessions/close" => post(sessions::close);
-    "/v1/sessions/{id}" => delete(sessions::close_by_path);
-    "/v1/sessions/{id}/keepalive" => post(sessions::keep_alive_by_path);
+    "/v1/sessions/{name}" => delete(session_admin::close_own);
     "/v1/events" => get(events::watch);
     "/v1/history" => get(history::own);
     "/v1/cluster" => get(read::cluster);
@@ -102,10 +100,6 @@ documented_routes! {
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>
         get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/admin/locks/{identity}/{key}" =>
-        get(lock_admin::lock), patch(lock_admin::set_limit), delete(lock_admin::release);
-    "/admin/locks/{identity}/{key}/waiters" => get(lock_admin::waiters);
-    "/admin/locks/{identity}/{key}/waiters/{ticket}" => delete(lock_admin::evict);
     "/admin/waiters/{identity}" => get(lock_admin::waiters);
     "/admin/waiters/{identity}/{ticket}" => delete(lock_admin::evict);
     "/admin/blockers/{identity}" => get(deadlocks::blockers_of_any);

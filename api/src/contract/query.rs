@@ -79,7 +79,7 @@ pub(crate) struct KeyQuery {
     pub(crate) key: Option<Key>,
 }
 
-/// The query of `GET /v1/waiters` and `GET /v1/locks/{key}/waiters`.
+/// The query of `GET /v1/waiters`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WaitersQuery {
@@ -134,7 +134,7 @@ pub(crate) struct SessionsQuery {
     pub(crate) consistency: Consistency,
 }
 
-/// The query of `DELETE /v1/locks` and `DELETE /v1/locks/{key}`.
+/// The query of `DELETE /v1/locks`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ForceQuery {

@@ -108,7 +108,6 @@ fn queries_have_the_parameters_that_are_read() {
         ("/admin/deadlocks", parameters::<DeadlocksQuery>()),
         ("/admin/licences", parameters::<LicencesQuery>()),
         ("/admin/sessions", parameters::<SessionsQuery>()),
-        ("/admin/locks/{identity}/{key}", parameters::<LockQuery>()),
         ("/admin/audit", parameters::<AuditQuery>()),
         ("/v1/history", parameters::<HistoryQuery>()),
         ("/v1/optimize", parameters::<OptimizeQuery>()),

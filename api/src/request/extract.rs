@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
-use evermind_lock::command::{KeyId, LicenceId, NodeId, SessionId};
+use evermind_lock::command::{KeyId, LicenceId, NodeId};
 use evermind_lock::names::{IdentityId, Key, NodeName, Resource};
 use evermind_lock::outcome::Refusal;
 use evermind_protocol::Code;
@@ -16,7 +16,7 @@ use super::state::AppState;
 use crate::admission::Purpose;
 use crate::backend::Backend;
 use crate::contract::decode;
-use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session, parse_session_name};
+use crate::contract::ids::{parse_key_id, parse_licence_id, parse_session_name};
 use crate::contract::problem::Problem;
 use crate::contract::query::{KeyQuery, key_in_path};
 
@@ -39,15 +39,6 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Operator {
     }
 }
 
-async fn admit<B: Backend>(
-    head: &Parts,
-    state: &AppState<B>,
-    purpose: Purpose,
-) -> Result<Admitted, Problem> {
-    let caller = authenticate(state, &head.headers, connection(head), purpose).await?;
-    caller.admitted()
-}
-
 /// An extractor that requires a valid API key, and applies the rate limit for reads.
 pub(crate) struct Reader(pub(crate) Admitted);
 
@@ -58,35 +49,17 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Reader {
         head: &mut Parts,
         state: &Arc<AppState<B>>,
     ) -> Result<Self, Problem> {
-        admit(head, state, Purpose::Read).await.map(Self)
+        let caller = authenticate(state, &head.headers, connection(head), Purpose::Read).await?;
+        caller.admitted().map(Self)
     }
 }
 
 /// An extractor that requires a valid API key, and applies the rate limit for extends and releases.
-pub(crate) struct Keeper(pub(crate) Admitted);
+/// The error for an inactive licence is deferred until the body is read, so that the body's
+/// `softFail` field can change the error's HTTP status.
+pub(crate) struct Keeper(pub(crate) Authentication);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for Keeper {
-    type Rejection = Problem;
-
-    async fn from_request_parts(
-        head: &mut Parts,
-        state: &Arc<AppState<B>>,
-    ) -> Result<Self, Problem> {
-        admit(head, state, Purpose::Keep).await.map(Self)
-    }
-}
-
-/// An extractor like [`Keeper`], except that the error for an inactive licence is deferred until
-/// the body is read. The body's `softFail` field can then change the error's HTTP status.
-pub(crate) struct SoftKeeper(pub(crate) Authentication);
-
-impl SoftKeeper {
-    pub(crate) fn admitted(self) -> Result<Keeper, Problem> {
-        self.0.admitted().map(Keeper)
-    }
-}
-
-impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for SoftKeeper {
     type Rejection = Problem;
 
     async fn from_request_parts(
@@ -115,31 +88,19 @@ impl<S: Sync> FromRequestParts<S> for LockPath {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
-        key_at(head, 3).map(Self)
+        // Decoded here, because axum would accept malformed percent-encoding.
+        key_in_path(third_segment(head)).map(Self)
     }
 }
 
-/// Parses a path segment as a lock key. Decodes it here, because axum would accept malformed
-/// percent-encoding.
-fn key_at(head: &Parts, segment: usize) -> Result<Key, Problem> {
-    let segment = head.uri.path().split('/').nth(segment);
-    key_in_path(segment.unwrap_or_default())
+/// Returns `c` of the path `/a/b/c`, without decoding it.
+fn third_segment(head: &Parts) -> &str {
+    head.uri.path().split('/').nth(3).unwrap_or_default()
 }
 
-/// Returns the lock key of a lock administration route: the path segment with index `segment` if
-/// the route has a key there, or else the query parameter `key`. Exactly one must be given.
-fn target_key(head: &Parts, segment: usize) -> Result<Key, Problem> {
-    let part = |index| head.uri.path().split('/').nth(index);
-    let is_in_path = part(2) == Some("locks") && part(segment).is_some();
+fn key_in_query(head: &Parts) -> Result<Key, Problem> {
     let KeyQuery { key } = decode::query(head.uri.query())?;
-    match (is_in_path, key) {
-        (true, None) => key_at(head, segment),
-        (false, Some(key)) => Ok(key),
-        (true, Some(_)) => Err(Problem::invalid(
-            "key must be in the path or in the query, not in both",
-        )),
-        (false, None) => Err(Problem::invalid("key is required")),
-    }
+    key.ok_or_else(|| Problem::invalid("key is required"))
 }
 
 /// The caller of a lock or session administration route, or of an event stream.
@@ -151,7 +112,7 @@ pub(crate) enum Principal {
 }
 
 /// The caller and the lock of a lock administration route, under `/v1` (API key) or `/admin` (admin
-/// token). The lock key is in the path or in the query.
+/// token). The lock key is the query parameter `key`.
 pub(crate) struct TargetLock(pub(crate) Principal, pub(crate) Resource);
 
 impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
@@ -165,42 +126,16 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
             let Reader(admitted) = Reader::from_request_parts(head, state).await?;
             let resource = Resource {
                 identity: admitted.caller.identity.clone(),
-                key: target_key(head, 3)?,
+                key: key_in_query(head)?,
             };
             return Ok(Self(Principal::Key(Box::new(admitted)), resource));
         }
         let Operator(name) = Operator::from_request_parts(head, state).await?;
         let resource = Resource {
-            identity: identity_at(head, 3)?,
-            key: target_key(head, 4)?,
+            identity: identity_in_path(head)?,
+            key: key_in_query(head)?,
         };
         Ok(Self(Principal::Operator(name), resource))
-    }
-}
-
-/// The caller and the session of `DELETE /v1/sessions/{id}`.
-pub(crate) enum TargetSession {
-    /// The URL path identifies the session by its secret id.
-    Id(Keeper, SessionId),
-    /// The URL path identifies the session by its public name. The `u64` is the number in that
-    /// name, for example 7 for `ses_7`.
-    Name(Reader, u64),
-}
-
-impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetSession {
-    type Rejection = Problem;
-
-    async fn from_request_parts(
-        head: &mut Parts,
-        state: &Arc<AppState<B>>,
-    ) -> Result<Self, Problem> {
-        if let Some(number) = parameter(head, state, "id", parse_session_name).await {
-            let reader = Reader::from_request_parts(head, state).await?;
-            return Ok(Self::Name(reader, number));
-        }
-        let keeper = Keeper::from_request_parts(head, state).await?;
-        let SessionPath(id) = SessionPath::from_request_parts(head, state).await?;
-        Ok(Self::Id(keeper, id))
     }
 }
 
@@ -211,13 +146,12 @@ impl<S: Sync> FromRequestParts<S> for IdentityPath {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
-        identity_at(head, 3).map(Self)
+        identity_in_path(head).map(Self)
     }
 }
 
-fn identity_at(head: &Parts, segment: usize) -> Result<IdentityId, Problem> {
-    let identity = head.uri.path().split('/').nth(segment);
-    let identity = IdentityId::new(identity.unwrap_or_default());
+fn identity_in_path(head: &Parts) -> Result<IdentityId, Problem> {
+    let identity = IdentityId::new(third_segment(head));
     identity.map_err(|error| Problem::invalid(error.to_string()))
 }
 
@@ -244,7 +178,6 @@ path_parameters! {
     LicencePath(LicenceId) = "id", parse_licence_id, Refusal::LicenceNotFound;
     /// An API key id, such as `key_12`.
     ApiKeyPath(KeyId) = "key", parse_key_id, Refusal::ApiKeyNotFound;
-    SessionPath(SessionId) = "id", parse_session, Refusal::SessionNotFound { attempts: 0 };
     /// The number in a session's public name, such as `ses_7`.
     SessionNamePath(u64) = "name", parse_session_name, Refusal::SessionNotFound { attempts: 0 };
     NamePath(NodeName) = "name", |text| text.parse().ok(),

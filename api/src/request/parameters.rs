@@ -42,8 +42,6 @@ parameters! {
     DeadlockFilter = query("identity", identity("Only include the deadlocks of this identity.")),
         query("cursor", identity("The `cursor` of the previous page."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
-    SessionId = path("id", text("The session id."));
-    SessionIdOrName = path("id", text("The session id, or its public name such as `ses_7`."));
     SessionName = path("name", text("The session's public name, for example `ses_7`."));
     LicenceId = path("id", text("The licence id, for example `lic_7`."));
     ApiKeyId = path("key", text("The API key id, for example `key_12`."));
@@ -128,7 +126,9 @@ parameters! {
 }
 
 pub(crate) fn text(about: &str) -> ObjectBuilder {
-    (ObjectBuilder::new().schema_type(Type::String)).description(Some(about))
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .description(Some(about))
 }
 
 pub(crate) fn count(about: &str) -> ObjectBuilder {

@@ -136,18 +136,3 @@ pub(crate) fn decided(log_index: u64, mut response: Response<Body>) -> Response<
         .insert(LOG_INDEX, HeaderValue::from(log_index));
     response
 }
-
-pub(crate) async fn not_found() -> Problem {
-    Problem::new(
-        Code::NotFound,
-        "this path does not exist; GET /docs lists all paths",
-    )
-}
-
-/// Responds with 405. The router adds the `Allow` header.
-pub(crate) async fn method_not_allowed() -> Problem {
-    Problem::new(
-        Code::MethodNotAllowed,
-        "this path does not support the method; the Allow header lists the supported methods",
-    )
-}

@@ -13,7 +13,6 @@ use evermind_lock::outcome::Outcome;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{ForceReleased, LimitRequest, SemaphoreLimit};
-use evermind_raft::api::Consistency;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 
@@ -24,7 +23,7 @@ use crate::contract::decode;
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
-use crate::contract::query::{ForceQuery, LockQuery, LocksQuery, WaitersQuery};
+use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery};
 use crate::request::auth::prefix_of;
 use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
 #[cfg(test)]
@@ -60,34 +59,6 @@ impl Principal {
     }
 }
 
-/// Read a lock of any identity
-///
-/// Returns the same response as `/v1/locks/{key}`, but requires the admin token.
-#[cfg_attr(test, utoipa::path(
-    get, path = "/admin/locks/{identity}/{key}", operation_id = "getLockAsOperator",
-    params(param::Identity, param::KeyPath, param::Consistency),
-    responses((status = 200, description = "The lock is held",
-        body = ref("#/components/schemas/LockView"))),
-    extensions(("x-errors" = json!("InvalidRequest LockNotFound"))),
-))]
-pub(crate) async fn lock<B: Backend>(
-    TargetLock(_, resource): TargetLock,
-    State(state): State<Arc<AppState<B>>>,
-    Query(LockQuery { consistency }): Query<LockQuery>,
-) -> Result<Response<Body>, Problem> {
-    one(&state, &resource, consistency).await
-}
-
-async fn one<B: Backend>(
-    state: &AppState<B>,
-    resource: &Resource,
-    consistency: Consistency,
-) -> Result<Response<Body>, Problem> {
-    let read = |table: &LockTable| held_lock(table, resource);
-    let view = respond::read_table(state, consistency, read).await??;
-    Ok(json(&lock_info(&view, "")))
-}
-
 /// List the held locks of any identity, or read one lock
 ///
 /// Returns the same response as `/v1/locks`, but requires the admin token.
@@ -106,7 +77,10 @@ pub(crate) async fn locks<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let (prefix, after, limit, consistency) = match query {
         LocksQuery::One(key, consistency) => {
-            return one(&state, &Resource { identity, key }, consistency).await;
+            let resource = Resource { identity, key };
+            let read = |table: &LockTable| held_lock(table, &resource);
+            let view = respond::read_table(&state, consistency, read).await??;
+            return Ok(json(&lock_info(&view, "")));
         }
         LocksQuery::Page {
             prefix,
@@ -117,7 +91,9 @@ pub(crate) async fn locks<B: Backend>(
     };
     let reservation = state.pages.reserve_for(None)?;
     let size = PageSize::listing(limit);
-    let read = (state.backend).list(consistency, &identity, &prefix, after.as_ref(), size);
+    let read = state
+        .backend
+        .list(consistency, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let encode = || json_bytes(&locks_page(&page, ""));
     let bytes = state.time_shares.run(None, encode).await;
@@ -128,8 +104,8 @@ pub(crate) async fn locks<B: Backend>(
 ///
 /// Returns the waiters in queue order, without their uuids.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/locks/{key}/waiters", operation_id = "listWaiters", tag = "lock-admin",
-    params(param::KeyPath, param::Page, param::Consistency),
+    get, path = "/v1/waiters", operation_id = "listWaiters", tag = "lock-admin",
+    params(param::KeyQuery, param::Page, param::Consistency),
     responses((status = 200, description = "A page of waiters",
         body = ref("#/components/schemas/WaitersPage"))),
     extensions(("x-errors" = json!("InvalidRequest"))),
@@ -170,8 +146,8 @@ pub(crate) async fn waiters<B: Backend>(
 /// keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
 /// with the `force` permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/locks/{key}", operation_id = "forceReleaseLock", tag = "lock-admin",
-    params(param::KeyPath, param::ForceRelease),
+    delete, path = "/v1/locks", operation_id = "forceReleaseLock", tag = "lock-admin",
+    params(param::KeyQuery, param::ForceRelease),
     responses((status = 200, description = "The lock is released",
         body = ref("#/components/schemas/ForceReleaseResponse"))),
     extensions(("x-errors" = json!("InvalidRequest LockNotFound TokenMismatch ClusterConflict
@@ -190,7 +166,8 @@ pub(crate) async fn release<B: Backend>(
     } else {
         body::take(request, state.limits.body_timeout).await?
     };
-    let (fencing_token, reason) = (query.fencing_token, query.reason(&bytes)?);
+    let fencing_token = query.fencing_token;
+    let reason = query.reason(&bytes)?;
     let action = Action::ForceRelease(ForceRelease {
         caller: who.key(),
         resource,
@@ -217,8 +194,8 @@ pub(crate) async fn release<B: Backend>(
 /// of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
 /// Requires an API key with the `force` permission, or the admin token.
 #[cfg_attr(test, utoipa::path(
-    patch, path = "/v1/locks/{key}", operation_id = "setLimit", tag = "lock-admin",
-    params(param::KeyPath), request_body(content = ref("#/components/schemas/LimitRequest")),
+    patch, path = "/v1/locks", operation_id = "setLimit", tag = "lock-admin",
+    params(param::KeyQuery), request_body(content = ref("#/components/schemas/LimitRequest")),
     responses((status = 200, description = "The limit is changed",
         body = ref("#/components/schemas/LimitResponse"))),
     extensions(("x-errors" = json!("KindMismatch LimitReached ClusterConflict NotReady
@@ -259,8 +236,8 @@ pub(crate) async fn set_limit<B: Backend>(
 /// The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
 /// the admin token.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/locks/{key}/waiters/{ticket}", operation_id = "evictWaiter",
-    tag = "lock-admin", params(param::KeyPath, param::Ticket),
+    delete, path = "/v1/waiters/{ticket}", operation_id = "evictWaiter",
+    tag = "lock-admin", params(param::KeyQuery, param::Ticket),
     responses((status = 204, description = "The waiter is removed")),
     extensions(("x-errors" = json!("InvalidRequest WaiterNotFound ClusterConflict NotReady
         OutcomeUnknown"))),

@@ -8,9 +8,9 @@ use http::header::{
 };
 use http::{HeaderValue, Request, Response, StatusCode};
 
+use super::fallback::unknown_path;
 use crate::contract::encode::ok;
 use crate::contract::problem::Problem;
-use crate::request::respond::not_found;
 
 /// The `OpenAPI` document, generated from the sources. A test checks that it is up to date.
 const DOCUMENT: &str = include_str!("../../openapi.json");
@@ -57,7 +57,7 @@ pub(crate) async fn file(request: Request<Body>) -> Result<Response<Body>, Probl
     // The path is `/SITE/NAME`, and a name can contain slashes.
     let name = request.uri().path().splitn(3, '/').nth(2);
     let Some(file) = name.and_then(|name| site.file(name)) else {
-        return Err(not_found().await);
+        return Err(unknown_path());
     };
     let mut response = respond(file);
     if request.uri().query() == Some(site.version()) {

@@ -77,12 +77,42 @@ pub(crate) async fn list_all<B: Backend>(
     Query(query): Query<SessionsQuery>,
 ) -> Result<Response<Body>, Problem> {
     let reservation = state.pages.reserve_for(None)?;
-    let (identity, after) = (query.identity.as_ref(), query.after.as_ref());
+    let identity = query.identity.as_ref();
+    let after = query.after.as_ref();
     let read = |table: &LockTable| table.list_sessions(identity, after, query.limit);
     let page = respond::read_table(&state, query.consistency, read).await?;
     let encode = || json_bytes(&session::page(&page, true));
     let bytes = state.time_shares.run(None, encode).await;
     Ok(ok(Body::from(reservation.hold(bytes))))
+}
+
+/// Close a session by its name
+///
+/// Closes any session of the caller's tenant by force, and force-releases its locks. The change is
+/// recorded in the audit log. Requires an API key that has the `force` permission and is not
+/// restricted to a prefix.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/sessions/{name}", operation_id = "forceCloseSession", tag = "sessions",
+    params(param::SessionName),
+    responses((status = 204, description = "The session is closed")),
+    extensions(("x-errors" = json!("InvalidRequest SessionNotFound ClusterConflict NotReady
+        OutcomeUnknown"))),
+))]
+pub(crate) async fn close_own<B: Backend>(
+    Reader(admitted): Reader,
+    name: Result<SessionNamePath, Problem>,
+    State(state): State<Arc<AppState<B>>>,
+    sender: Sender,
+) -> Result<Response<Body>, Problem> {
+    // 0.2.0 also accepted an id here. A 404 would tell its sender that the session is closed.
+    let Ok(SessionNamePath(number)) = name else {
+        return Err(Problem::invalid(
+            "the path must end in a session's name, such as ses_7; to close a session by its id, use POST /v1/sessions/close",
+        ));
+    };
+    let identity = admitted.caller.identity.clone();
+    let who = Principal::Key(Box::new(admitted));
+    force_close(&state, &who, sender, identity, number).await
 }
 
 /// Close a session by force
@@ -109,7 +139,7 @@ pub(crate) async fn close<B: Backend>(
 
 /// Closes a session by force, and records that in the audit log. `number` is the number in the
 /// session's public name, for example 7 for `ses_7`.
-pub(super) async fn force_close<B: Backend>(
+async fn force_close<B: Backend>(
     state: &Arc<AppState<B>>,
     who: &Principal,
     sender: Sender,

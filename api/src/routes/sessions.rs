@@ -8,15 +8,13 @@ use evermind_lock::command::{SessionId, SessionStep};
 use evermind_protocol::{Session, SessionRequest};
 use http::{HeaderMap, Request, Response};
 
-use super::audit::Sender;
-use super::session_admin::force_close;
 use crate::backend::Backend;
 use crate::contract::idempotency::{RetryHeaders, idempotency};
 use crate::contract::problem::Problem;
 use crate::contract::{decode, session};
 use crate::operations;
 use crate::operations::reply::Reply;
-use crate::request::extract::{Keeper, Principal, Reader, SessionPath, SoftKeeper, TargetSession};
+use crate::request::extract::Keeper;
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -37,7 +35,7 @@ use crate::request::{body, respond};
         OutcomeUnknown"))),
 ))]
 pub(crate) async fn open<B: Backend>(
-    keeper: SoftKeeper,
+    keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
     headers: HeaderMap,
     request: Request<Body>,
@@ -45,13 +43,14 @@ pub(crate) async fn open<B: Backend>(
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let wanted: SessionRequest<_> = decode::body(&bytes)?;
     let opened = async {
-        let keeper = keeper.admitted()?;
-        let (ttl_ms, description) = (wanted.ttl_ms, session::validate(&wanted)?);
+        let admitted = keeper.0.admitted()?;
+        let ttl_ms = wanted.ttl_ms;
+        let description = session::validate(&wanted)?;
         let mut id = SessionId([0; 16]);
         getrandom::fill(&mut id.0)?;
         let idempotency = idempotency(
             RetryHeaders::of(&headers)?,
-            || session::fingerprint(keeper.0.caller.id, ttl_ms, &description),
+            || session::fingerprint(admitted.caller.id, ttl_ms, &description),
             || state.cluster_ms(),
         )?;
         let step = SessionStep::Open {
@@ -59,9 +58,9 @@ pub(crate) async fn open<B: Backend>(
             description,
             idempotency,
         };
-        decide(&state, &keeper, id, step).await
+        operations::session::decide(&state, &admitted.caller, id, step).await
     };
-    let opened = opened.await;
+    let opened = opened.await.map(|reply| response(&reply));
     opened.map_err(|problem| problem.soften(wanted.soft_fail))
 }
 
@@ -77,11 +76,11 @@ pub(crate) async fn open<B: Backend>(
     extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn keep_alive<B: Backend>(
-    keeper: SoftKeeper,
+    keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    by_body(&state, keeper, request, SessionStep::KeepAlive).await
+    decide(&state, keeper, request, SessionStep::KeepAlive).await
 }
 
 /// Close a session
@@ -94,79 +93,21 @@ pub(crate) async fn keep_alive<B: Backend>(
     extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
 ))]
 pub(crate) async fn close<B: Backend>(
-    keeper: SoftKeeper,
+    keeper: Keeper,
     State(state): State<Arc<AppState<B>>>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    by_body(&state, keeper, request, SessionStep::Close).await
+    decide(&state, keeper, request, SessionStep::Close).await
 }
 
-async fn by_body<B: Backend>(
+async fn decide<B: Backend>(
     state: &AppState<B>,
-    keeper: SoftKeeper,
+    keeper: Keeper,
     request: Request<Body>,
     step: SessionStep,
 ) -> Result<Response<Body>, Problem> {
     let bytes = body::take(request, state.limits.body_timeout).await?;
     let reply = operations::session::decide_by_body(state, &keeper.0, &bytes, step).await?;
-    Ok(response(&reply))
-}
-
-/// Keep a session alive (discouraged)
-///
-/// Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
-#[cfg_attr(test, utoipa::path(
-    post, path = "/v1/sessions/{id}/keepalive", operation_id = "keepSessionByPath",
-    tag = "sessions", params(param::SessionId),
-    responses((status = 200, description = "The session is open",
-        body = ref("#/components/schemas/SessionResponse"))),
-    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
-))]
-pub(crate) async fn keep_alive_by_path<B: Backend>(
-    keeper: Keeper,
-    State(state): State<Arc<AppState<B>>>,
-    SessionPath(id): SessionPath,
-) -> Result<Response<Body>, Problem> {
-    decide(&state, &keeper, id, SessionStep::KeepAlive).await
-}
-
-/// Close a session by its name or its id
-///
-/// If the path contains a session's public name (`ses_7`), the request closes that session by force
-/// and force-releases its locks. This works for any session of the caller's identity, and is
-/// recorded in the audit log. It requires an API key that has the `force` permission and is not
-/// restricted to a prefix.
-///
-/// To close a session by its id, prefer `POST /v1/sessions/close`: the id is a secret, and proxies
-/// log paths.
-#[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/sessions/{id}", operation_id = "closeSessionByPath", tag = "sessions",
-    params(param::SessionIdOrName),
-    responses((status = 204, description = "The session is closed")),
-    extensions(("x-errors" = json!("SessionNotFound ClusterConflict NotReady OutcomeUnknown"))),
-))]
-pub(crate) async fn close_by_path<B: Backend>(
-    target: TargetSession,
-    State(state): State<Arc<AppState<B>>>,
-    sender: Sender,
-) -> Result<Response<Body>, Problem> {
-    match target {
-        TargetSession::Id(keeper, id) => decide(&state, &keeper, id, SessionStep::Close).await,
-        TargetSession::Name(Reader(admitted), number) => {
-            let identity = admitted.caller.identity.clone();
-            let who = Principal::Key(Box::new(admitted));
-            force_close(&state, &who, sender, identity, number).await
-        }
-    }
-}
-
-async fn decide<B: Backend>(
-    state: &AppState<B>,
-    Keeper(admitted): &Keeper,
-    id: SessionId,
-    step: SessionStep,
-) -> Result<Response<Body>, Problem> {
-    let reply = operations::session::decide(state, &admitted.caller, id, step).await?;
     Ok(response(&reply))
 }
 

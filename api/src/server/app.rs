@@ -26,10 +26,10 @@ use crate::metrics::http::HttpMetrics;
 use crate::request::auth::lacks_authorization;
 use crate::request::connection::{ClientConnection, full};
 use crate::request::policy::Policy;
-use crate::request::respond::{method_not_allowed, not_found};
 use crate::request::state::AppState;
 use crate::routes::audit::RequestId;
 use crate::routes::bypass::LockRoutes;
+use crate::routes::fallback::{method_not_allowed, not_found};
 use crate::routes::{Routes, routes};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -70,7 +70,8 @@ async fn exactly_the_required_parameters_are_marked_required() {
                 .filter(|parameter| parameter["in"] == "query" && parameter["required"] == true)
                 .map(|parameter| parameter["name"].as_str().unwrap())
                 .collect();
-            let path = template.replace(['{', '}'], "");
+            let path = template.replace("sessions/{name}", "sessions/ses_1");
+            let path = path.replace(['{', '}'], "");
             let bearer = if path.starts_with("/admin/") {
                 ADMIN_TOKEN
             } else {

@@ -26,11 +26,12 @@ fn the_most_verbose_log_has_no_secret() {
         client.post(&format!("/v1/sessions/{session}/keepalive"), &json!({})),
         client.get(&format!("/v1/session/{session}?apiKey={api_key}")),
         client.send(&Request::new("DELETE", format!("/v1/sessions/{session}")).bearer(&api_key)),
+        client.post("/v1/sessions/close", &json!({ "session": session })),
         cluster.delete_key(node, &licence, &api_key),
     ];
     assert_eq!(
         statuses.map(|answer| answer.status),
-        [200, 200, 200, 200, 404, 204, 204]
+        [200, 200, 200, 400, 404, 400, 204, 204]
     );
     cluster.client(node).settle();
 
@@ -48,8 +49,5 @@ fn the_most_verbose_log_has_no_secret() {
     ];
     let leaks = secrets.map(|secret| logs.lines().find(|line| line.contains(secret)));
     assert_eq!(leaks, [None; 8]);
-    assert!(
-        logs.contains("/v1/sessions/{id}/keepalive"),
-        "no access log"
-    );
+    assert!(logs.contains("/v1/sessions/{name}"), "no access log");
 }

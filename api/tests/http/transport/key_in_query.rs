@@ -11,27 +11,20 @@ use crate::support::fixtures::ACME;
 use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Reply, Server};
 
-/// Returns two reads and three changes of a lock, each with the key in the path and in the query.
-fn requests(bearer: &str, key: &str) -> [(&'static str, [String; 2]); 5] {
+/// Returns two reads and three changes of a lock.
+fn requests(bearer: &str, key: &str) -> [(&'static str, String); 5] {
     let (locks, waiters) = match bearer {
         ADMIN_TOKEN => ("/admin/locks/acme", "/admin/waiters/acme"),
         _ => ("/v1/locks", "/v1/waiters"),
     };
     [
-        ("GET", "?", format!("{locks}?")),
-        ("GET", "/waiters?limit=1", format!("{waiters}?limit=1")),
-        (
-            "DELETE",
-            "?fencingToken=42&reason=hung",
-            format!("{locks}?fencingToken=42&reason=hung"),
-        ),
-        ("DELETE", "/waiters/8?", format!("{waiters}/8?")),
-        ("PATCH", "?", format!("{locks}?")),
+        ("GET", format!("{locks}?")),
+        ("GET", format!("{waiters}?limit=1")),
+        ("DELETE", format!("{locks}?fencingToken=42&reason=hung")),
+        ("DELETE", format!("{waiters}/8?")),
+        ("PATCH", format!("{locks}?")),
     ]
-    .map(|(method, rest, in_query)| {
-        let in_path = format!("{locks}/{key}{rest}");
-        (method, [in_path, format!("{in_query}&key={key}")])
-    })
+    .map(|(method, path)| (method, format!("{path}&key={key}")))
 }
 
 async fn send(server: &Server, bearer: &str, method: &str, path: &str) -> Reply {
@@ -40,7 +33,7 @@ async fn send(server: &Server, bearer: &str, method: &str, path: &str) -> Reply 
 }
 
 #[tokio::test]
-async fn both_forms_have_the_same_response_command_and_audit_event() {
+async fn keys_that_a_proxy_would_rewrite_in_a_path_reach_their_lock() {
     for (encoded, key) in [
         ("a%2F%2Fb", "a//b"),
         ("..", ".."),
@@ -56,24 +49,51 @@ async fn both_forms_have_the_same_response_command_and_audit_event() {
             server.fake.claim(ACME, key, holder);
         }
         for bearer in [forcer.as_str(), ADMIN_TOKEN] {
-            for (method, paths) in requests(bearer, encoded) {
-                let mut seen = Vec::new();
-                for path in &paths {
-                    let before = (server.fake.commands().len(), server.fake.audited().len());
-                    let reply = send(&server, bearer, method, path).await;
-                    assert!(reply.status < 300, "{method} {path}: {reply:?}");
-                    let events = server.fake.audited().split_off(before.1);
-                    let details = events.iter().map(|event| event.entry.details.as_str());
-                    let details: String = details.collect();
-                    let is_named = details.contains(&format!("lock={key:?}"));
-                    assert_eq!(is_named, method != "GET", "{path}: {details}");
-                    let commands = server.fake.commands().split_off(before.0);
-                    seen.push((reply.body, commands, details));
-                }
-                assert_eq!(seen[0], seen[1], "{method} {paths:?}");
+            for (method, path) in requests(bearer, encoded) {
+                let before = server.fake.audited().len();
+                let reply = send(&server, bearer, method, &path).await;
+                assert!(reply.status < 300, "{method} {path}: {reply:?}");
+                let events = server.fake.audited().split_off(before);
+                let details = events.iter().map(|event| event.entry.details.as_str());
+                let details: String = details.collect();
+                let is_named = details.contains(&format!("lock={key:?}"));
+                assert_eq!(is_named, method != "GET", "{path}: {details}");
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_removed_url_names_its_replacement_and_changes_nothing() {
+    let server = Server::start(Answer::Grant).await;
+    let id = "evs_000102030405060708090a0b0c0d0e0f";
+    #[rustfmt::skip]
+    let removed = [
+        ("DELETE", "/v1/locks/k?fencingToken=42", 405, "/v1/locks?key="),
+        ("PATCH", "/v1/locks/k?key=other", 405, "/v1/locks?key="),
+        ("GET", "/v1/locks/k/waiters", 400, "/v1/waiters?key="),
+        ("DELETE", "/v1/locks/k/waiters/8", 400, "/v1/waiters/{ticket}?key="),
+        ("GET", "/admin/locks/acme/k", 400, "/admin/locks/{identity}?key="),
+        ("GET", "/admin/locks/acme/waiters", 400, "/admin/locks/{identity}?key="),
+        ("DELETE", "/admin/locks/acme/k?fencingToken=42", 400, "/admin/locks/{identity}?key="),
+        ("PATCH", "/admin/locks/acme/a%2Fb", 400, "/admin/locks/{identity}?key="),
+        ("GET", "/admin/locks/acme/k/waiters", 400, "/admin/waiters/{identity}?key="),
+        ("DELETE", "/admin/locks/acme/k/waiters/8", 400, "/admin/waiters/{identity}/{ticket}?key="),
+        ("POST", "/v1/sessions/ID/keepalive", 400, "/v1/sessions/keepalive"),
+        ("DELETE", "/v1/sessions/ID", 400, "/v1/sessions/close"),
+    ];
+    for (method, path, status, replacement) in removed {
+        let bearer = if path.starts_with("/admin/") {
+            ADMIN_TOKEN
+        } else {
+            API_KEY
+        };
+        let reply = send(&server, bearer, method, &path.replace("ID", id)).await;
+        assert_eq!(reply.status, status, "{method} {path}");
+        assert!(reply.message().contains(replacement), "{path}: {reply:?}");
+        assert!(!reply.body.contains(id), "{reply:?}");
+    }
+    assert_eq!(server.fake.commands(), [""; 0]);
 }
 
 #[tokio::test]
@@ -88,9 +108,8 @@ async fn exactly_one_valid_key_is_required() {
     let server = Server::start(Answer::Grant).await;
     for bearer in [API_KEY, ADMIN_TOKEN] {
         // Without a key, the first request lists the locks.
-        for (method, [in_path, in_query]) in &requests(bearer, "k")[1..] {
+        for (method, in_query) in &requests(bearer, "k")[1..] {
             for path in [
-                format!("{in_path}&key=k"),
                 format!("{in_query}&key=k"),
                 in_query.replace("&key=k", ""),
                 in_query.replace("&key=k", "&key="),
@@ -105,7 +124,7 @@ async fn exactly_one_valid_key_is_required() {
 }
 
 #[tokio::test]
-async fn both_forms_check_credentials_prefixes_and_permissions() {
+async fn credentials_prefixes_and_permissions_are_checked() {
     let server = Server::upgraded().await;
     let ci = server.acme_key(Some("ci/")).await;
     server.fake.answer(Answer::Grant);
@@ -117,17 +136,15 @@ async fn both_forms_check_credentials_prefixes_and_permissions() {
         (API_KEY, API_KEY, "k", 2, "forbidden"),
         (ADMIN_TOKEN, ci.as_str(), "ci%2Fjob", 0, "unauthorized"),
     ] {
-        for (method, paths) in &requests(routes_of, key)[skipped..] {
-            for path in paths {
-                let reply = send(&server, bearer, method, path).await;
-                assert_eq!(reply.code, code, "{method} {path}");
-            }
+        for (method, path) in &requests(routes_of, key)[skipped..] {
+            let reply = send(&server, bearer, method, path).await;
+            assert_eq!(reply.code, code, "{method} {path}");
         }
     }
 }
 
 #[tokio::test]
-async fn both_forms_have_the_same_rate_limits() {
+async fn the_rate_limits_apply() {
     let of_changes = Limits {
         address_requests_per_second: NonZeroU32::MIN,
         ..Limits::default()
@@ -143,19 +160,17 @@ async fn both_forms_have_the_same_rate_limits() {
             .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
         let forcer = server.acme_key(None).await;
         server.fake.answer(Answer::Grant);
-        for (method, paths) in &requests(&forcer, "k")[skipped..] {
-            for path in paths {
-                // The limit is one request per second, which a slow machine may not reach at once.
-                let mut is_limited = false;
-                for _ in 0..50 {
-                    let reply = send(&server, &forcer, method, path).await;
-                    is_limited = reply.status == 429 && reply.message().contains(subject);
-                    if is_limited {
-                        break;
-                    }
+        for (method, path) in &requests(&forcer, "k")[skipped..] {
+            // The limit is one request per second, which a slow machine may not reach at once.
+            let mut is_limited = false;
+            for _ in 0..50 {
+                let reply = send(&server, &forcer, method, path).await;
+                is_limited = reply.status == 429 && reply.message().contains(subject);
+                if is_limited {
+                    break;
                 }
-                assert!(is_limited, "{method} {path}");
             }
+            assert!(is_limited, "{method} {path}");
         }
     }
 }
