@@ -298,6 +298,12 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
+    /// True for [`Code::Forbidden`] if the request covers locks outside the API key's prefix. Nodes
+    /// of 0.2.0 do not report it.
+    pub is_outside_prefix: bool,
+    /// True for [`Code::LimitReached`] if the snapshot of an event stream exceeds 4 MiB, which no
+    /// retry fixes. Nodes of 0.2.0 do not report it.
+    pub is_snapshot_too_large: bool,
     /// The body as the server sent it, with `[redacted]` in place of any secret.
     pub body: String,
     /// True if the request went to an admin route, which requires the admin token.
@@ -367,6 +373,8 @@ impl Problem {
             delay_ms: None,
             writer: None,
             reserved: None,
+            is_outside_prefix: false,
+            is_snapshot_too_large: false,
             body: String::from_utf8_lossy(body).into_owned(),
             is_admin_route: false,
             connect_error: None,
@@ -391,6 +399,8 @@ impl Problem {
             delay_ms: parsed.delay,
             writer: parsed.writer,
             reserved: parsed.reserved,
+            is_outside_prefix: parsed.outside_prefix.unwrap_or_default(),
+            is_snapshot_too_large: parsed.snapshot_too_large.unwrap_or_default(),
             ..problem
         }
     }

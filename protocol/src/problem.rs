@@ -97,6 +97,15 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub newest: Option<S>,
+    /// Set to true for `forbidden` if the request covers locks outside the API key's prefix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = bool))]
+    pub outside_prefix: Option<bool>,
+    /// Set to true for `limit_reached` if the snapshot of an event stream exceeds 4 MiB. A retry
+    /// does not help: use a longer `prefix`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = bool))]
+    pub snapshot_too_large: Option<bool>,
 }
 
 /// The current holder of a lock, in an error response. The holder's uuid is secret and is never

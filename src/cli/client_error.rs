@@ -65,12 +65,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
         }
-        // Only the message tells this refusal from a missing permission.
-        Error::Refused(problem)
-            if problem.code == Code::Forbidden && problem.message.contains("its prefix") =>
-        {
-            (REFUSED, OUTSIDE_PREFIX)
-        }
+        Error::Refused(problem) if problem.is_outside_prefix => (REFUSED, OUTSIDE_PREFIX),
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {

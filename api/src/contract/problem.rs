@@ -41,6 +41,8 @@ pub(crate) struct Facts {
     pub(crate) delay: Option<u64>,
     pub(crate) oldest: Option<String>,
     pub(crate) newest: Option<String>,
+    pub(crate) outside_prefix: Option<bool>,
+    pub(crate) snapshot_too_large: Option<bool>,
 }
 
 #[derive(Debug, Clone)]
@@ -61,6 +63,7 @@ pub(crate) struct Problem {
     closes: bool,
     /// True if the request set `softFail`, so the error is returned with HTTP status 200.
     is_soft: bool,
+    lacks_authorization: bool,
     /// The parameters of an acquire that passed validation.
     config: Option<Box<Config>>,
 }
@@ -79,6 +82,7 @@ impl Problem {
             log_index: None,
             closes: false,
             is_soft: false,
+            lacks_authorization: false,
             config: None,
         }
     }
@@ -89,6 +93,17 @@ impl Problem {
 
     pub(crate) fn invalid_name(field: &str, error: &NameError) -> Self {
         Self::invalid(format!("{field} {error}"))
+    }
+
+    /// Reports a request without the header `Authorization`, which must contain `what`.
+    pub(crate) fn no_authorization(what: &str) -> Self {
+        let what = what.to_lowercase();
+        let detail =
+            format!("the header Authorization is missing; send Authorization: Bearer <{what}>");
+        Self {
+            lacks_authorization: true,
+            ..Self::new(Code::Unauthorized, detail)
+        }
     }
 
     pub(crate) fn explain(mut self, detail: impl Into<Cow<'static, str>>) -> Self {
@@ -162,6 +177,11 @@ impl Problem {
         matches!(self.code.row().status, 401 | 403)
     }
 
+    /// Returns `true` if the error reports a request without the header `Authorization`.
+    pub(crate) fn lacks_authorization(&self) -> bool {
+        self.lacks_authorization
+    }
+
     fn is_softened(&self) -> bool {
         self.is_soft && self.code.row().is_soft
     }
@@ -185,7 +205,8 @@ impl Problem {
     pub(crate) fn respond(self, operation: LockOperation, request_id: &str) -> Response<Body> {
         let row = self.code.row();
         let body = json_bytes(&self.body(operation, request_id));
-        let (softened, refuses_key) = (self.is_softened(), self.refuses_key());
+        let softened = self.is_softened();
+        let refuses_key = self.refuses_key();
         let status = StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = Response::new(Body::from(body));
         if !softened {
@@ -248,7 +269,10 @@ impl Problem {
             extended: failed(LockOperation::Extend),
             released: failed(LockOperation::Release),
             lock_acquisition_attempts: (operation == LockOperation::Acquire).then_some(attempts),
-            config: (self.config.as_deref()).filter(|_| self.code != Code::InvalidRequest),
+            config: self
+                .config
+                .as_deref()
+                .filter(|_| self.code != Code::InvalidRequest),
             message: Some(&self.detail),
             uri: Some(row.uri),
             title: Some(row.title),
@@ -266,6 +290,8 @@ impl Problem {
             delay: facts.and_then(|facts| facts.delay),
             oldest: facts.and_then(|facts| facts.oldest.as_deref()),
             newest: facts.and_then(|facts| facts.newest.as_deref()),
+            outside_prefix: facts.and_then(|facts| facts.outside_prefix),
+            snapshot_too_large: facts.and_then(|facts| facts.snapshot_too_large),
             holder: self.holder.map(|current| LockHolder {
                 expires_in_ms: current.expires_in_ms,
                 fencing_token: current.fencing_token,

@@ -75,7 +75,7 @@ impl From<Refusal> for Problem {
                 Problem::new(Code::Unauthorized, "the API key is unknown or was deleted")
             }
             Refusal::KeyExpired => Problem::new(Code::Unauthorized, "the API key has expired"),
-            Refusal::Forbidden(missing) => Problem::new(Code::Forbidden, forbidden(missing)),
+            Refusal::Forbidden(missing) => forbidden(missing),
             Refusal::LicenceInactive => Problem::new(
                 Code::LicenceInactive,
                 "the licence is expired or was revoked: ask the cluster's operator for a new licence",
@@ -262,17 +262,22 @@ fn lock_held(reason: HeldReason, current: Option<CurrentGrant>) -> Problem {
     problem.holder(current)
 }
 
-fn forbidden(missing: Missing) -> &'static str {
-    match missing {
+fn forbidden(missing: Missing) -> Problem {
+    let detail = match missing {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
         Missing::Force => {
             "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
         }
+        // The command line of 0.2.0 looks for "its prefix".
         Missing::Prefix => {
             "the API key is restricted to locks whose keys start with its prefix, and the request covers other locks: see `evermind keys list`"
         }
-    }
+    };
+    Problem::new(Code::Forbidden, detail).facts(Facts {
+        outside_prefix: matches!(missing, Missing::Prefix).then_some(true),
+        ..Facts::default()
+    })
 }
 
 /// Returns the error for a waiter whose API key or licence became invalid during the wait.

@@ -28,8 +28,6 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
 
-const MISSING: &str = "the header Authorization is missing";
-
 /// An authenticated request. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
@@ -215,12 +213,10 @@ pub(crate) fn check_admin_token(
 /// Returns the secret in the header `Authorization`.
 pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8], Problem> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
-    let (value, more) = (values.next(), values.next());
-    let value = value.ok_or_else(|| {
-        let scheme = what.to_lowercase();
-        unauthorized(format!("{MISSING}; send Authorization: Bearer <{scheme}>"))
-    })?;
-    if more.is_some() {
+    let value = values
+        .next()
+        .ok_or_else(|| Problem::no_authorization(what))?;
+    if values.next().is_some() {
         return Err(unauthorized("duplicate header Authorization"));
     }
     let (scheme, secret) = value.as_bytes().split_at(value.len().min("Bearer ".len()));
@@ -236,11 +232,6 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
         )));
     }
     Ok(secret)
-}
-
-/// Returns `true` if `problem` reports a request without the header `Authorization`.
-pub(crate) fn lacks_authorization(problem: &Problem) -> bool {
-    problem.code() == Code::Unauthorized && problem.detail().starts_with(MISSING)
 }
 
 fn unauthorized(detail: impl Into<Cow<'static, str>>) -> Problem {

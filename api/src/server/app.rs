@@ -23,7 +23,6 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{Limits, REQUEST_ID_BYTES_MAX};
 use crate::metrics::http::HttpMetrics;
-use crate::request::auth::lacks_authorization;
 use crate::request::connection::{ClientConnection, full};
 use crate::request::policy::Policy;
 use crate::request::state::AppState;
@@ -227,7 +226,7 @@ impl App {
             // The handler would tell a browser to send the header `Authorization`.
             let problem = response.extensions().get::<Problem>();
             match login {
-                Some(Err(reason)) if problem.is_some_and(lacks_authorization) => {
+                Some(Err(reason)) if problem.is_some_and(Problem::lacks_authorization) => {
                     Problem::from(reason).into_response()
                 }
                 _ => response,
@@ -271,7 +270,8 @@ pub(super) fn request_id(headers: &HeaderMap) -> HeaderValue {
 /// The trace id in `traceparent`: W3C Trace Context, section 3.2.
 fn trace_id(headers: &HeaderMap) -> Option<HeaderValue> {
     let mut parts = headers.get(TRACE_PARENT)?.to_str().ok()?.split('-');
-    let (version, id) = (parts.next()?, parts.next()?);
+    let version = parts.next()?;
+    let id = parts.next()?;
     let is_hex = |text: &str| text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     let is_valid = version.len() == 2
         && version != "ff"
@@ -295,9 +295,9 @@ fn one_host(request: &Request<Body>) -> Result<(), Problem> {
 /// Rejects every `Transfer-Encoding` but `chunked`. Hyper accepts others without decoding them.
 fn plain_chunks(request: &Request<Body>) -> Result<(), Problem> {
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
-    let (coding, more) = (codings.next(), codings.next());
+    let coding = codings.next();
     let is_plain = coding.is_none_or(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
-    if is_plain && more.is_none() {
+    if is_plain && codings.next().is_none() {
         return Ok(());
     }
     Err(Problem::invalid(

@@ -141,6 +141,7 @@ async fn a_snapshot_comes_before_the_changes() {
     (0..7_000).for_each(|key| server.fake.claim(TESTS, &format!("many{key:500}"), "u"));
     let many = server.get("/v1/events?snapshot=true&prefix=many").await;
     assert_eq!(many.error(), (429, "limit_reached"));
+    assert_eq!(many.json()["snapshotTooLarge"], true);
     let state = server.fake.state.borrow();
     let limits: Vec<_> = state.listings.iter().map(|listing| listing.limit).collect();
     assert_eq!(limits, [usize::MAX, 1, usize::MAX]);

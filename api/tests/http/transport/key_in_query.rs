@@ -139,6 +139,8 @@ async fn credentials_prefixes_and_permissions_are_checked() {
         for (method, path) in &requests(routes_of, key)[skipped..] {
             let reply = send(&server, bearer, method, path).await;
             assert_eq!(reply.code, code, "{method} {path}");
+            let is_outside = reply.body.contains(r#""outsidePrefix":true"#);
+            assert_eq!(is_outside, key == "prod", "{method} {path}");
         }
     }
 }

@@ -47,8 +47,10 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
                 }
                 awaited = Some(index);
                 next_at = Instant::now() + nodes.hedge_after(call);
-                let (transport, call) = (Arc::clone(&nodes.transport), call.clone());
-                let (endpoint, timeout) = (nodes.endpoints()[index].clone(), nodes.response_timeout);
+                let transport = Arc::clone(&nodes.transport);
+                let call = call.clone();
+                let endpoint = nodes.endpoints()[index].clone();
+                let timeout = nodes.response_timeout;
                 requests.spawn(async move {
                     let sent = Moment::now();
                     (index, sent, transport.download(&endpoint, &call, timeout).await)
@@ -88,9 +90,7 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
     }
 }
 
-/// Returns `true` if the snapshot exceeds the server's limit, which no retry fixes. Only the
-/// message distinguishes that from the temporary limits with the same code.
+/// Returns `true` if the snapshot exceeds the server's limit, which no retry fixes.
 fn is_too_large(error: &Error) -> bool {
-    matches!(error, Error::Refused(problem)
-        if problem.code == Code::LimitReached && problem.message.contains("snapshot exceeds"))
+    matches!(error, Error::Refused(problem) if problem.is_snapshot_too_large)
 }

@@ -91,7 +91,7 @@ async fn a_watcher_does_not_give_up_after_thirty_seconds() {
 
 #[tokio::test]
 async fn an_error_that_no_retry_fixes_ends_the_stream() {
-    let too_large = r#"{"code":"limit_reached","message":"the snapshot exceeds 4 MiB"}"#;
+    let too_large = r#"{"code":"limit_reached","snapshotTooLarge":true}"#;
     for (status, body, code) in [
         (429, too_large, Code::LimitReached),
         (401, r#"{"code":"unauthorized"}"#, Code::Unauthorized),
