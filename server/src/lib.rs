@@ -29,4 +29,6 @@ pub use self::serve::succession::check_succession;
 pub use self::serve::{Args, Environment, run};
 pub use self::settings::peer_address::{HTTP_PORT, PEER_PORT, PeerAddress, TlsName};
 pub use self::settings::rate_limit::RateLimit;
-pub use self::settings::unknown_variables::check as check_variables;
+pub use self::settings::unknown_variables::{
+    check as check_variables, suggest as suggest_variable,
+};

@@ -47,8 +47,10 @@ pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> 
                 "set {URL_VARIABLE} or --url to the nodes' addresses, or {CONTEXT_VARIABLE} to a context"
             )));
         }
-        let meant = failure.hint.filter(|hint| hint.ends_with('?'));
-        let meant = meant.map(|hint| format!("; {hint}")).unwrap_or_default();
+        let meant = evermind_server::suggest_variable(&name, &known);
+        let meant = meant
+            .map(|meant| format!("; did you mean {meant}?"))
+            .unwrap_or_default();
         say!("warning: {}{meant}", failure.message);
     }
     Ok(())

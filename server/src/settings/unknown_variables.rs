@@ -53,6 +53,11 @@ pub fn check(
     Err(Failure::usage(format!("unknown environment variable: {names}")).hint(hint))
 }
 
+/// Returns the known variable whose name is closest to `name`, if `name` may be a typing error.
+pub fn suggest(name: &str, cli: &clap::Command) -> Option<String> {
+    similar(name, &known(cli)).map(str::to_owned)
+}
+
 fn known(cli: &clap::Command) -> Vec<String> {
     let mut known: Vec<String> = OTHERS.map(Into::into).into();
     let settings = Settings::augment_args(clap::Command::new("evermind"));
@@ -73,7 +78,8 @@ fn variables_of(command: &clap::Command) -> Vec<String> {
 
 fn similar<'k>(name: &str, known: &'k [String]) -> Option<&'k str> {
     // The common prefix would make every name similar.
-    let similarity = |known: &str| strsim::jaro(&name[PREFIX.len()..], &known[PREFIX.len()..]);
+    let name = name.strip_prefix(PREFIX)?;
+    let similarity = |known: &str| strsim::jaro(name, &known[PREFIX.len()..]);
     let all = known.iter().map(|known| (similarity(known), known));
     all.filter(|(similarity, _)| *similarity > SIMILARITY_MIN)
         .max_by(|(a, _), (b, _)| a.total_cmp(b))

@@ -43,11 +43,11 @@ impl Progress {
 /// Polls the nodes until `check` succeeds, and prints its errors as progress. `check` also gets the
 /// start of the polling. After `timeout`, the inner result is its last error. Fails if the nodes
 /// belong to different clusters, or reject the credentials.
-pub(super) async fn poll<T>(
+pub(super) async fn poll<T, E: AsRef<str>>(
     (client, is_operator): (&Client, bool),
     timeout: Duration,
-    check: impl Fn(&[View], Moment) -> Result<T, String>,
-) -> Result<Result<T, String>, Failure> {
+    check: impl Fn(&[View], Moment) -> Result<T, E>,
+) -> Result<Result<T, E>, Failure> {
     let mut progress = Progress::new();
     loop {
         let mut views = query_all(client, is_operator).await;
@@ -61,7 +61,9 @@ pub(super) async fn poll<T>(
             return Err(to_failure(error));
         }
         match check(&views, progress.began) {
-            Err(why) if Moment::now().since(progress.began) < timeout => progress.report(&why),
+            Err(why) if Moment::now().since(progress.began) < timeout => {
+                progress.report(why.as_ref());
+            }
             outcome => return Ok(outcome),
         }
         sleep(QUERY_EVERY).await;

@@ -19,8 +19,6 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 /// The response timeout of a status query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) const NO_RESPONSE: &str = "no node responded";
-
 pub(crate) type View = (Endpoint, Result<Response<ClusterInfo>, Error>);
 
 /// Fetches the cluster status from every address concurrently, so that timeouts do not add up.
@@ -159,7 +157,7 @@ pub(super) fn why_no_leader(views: &[View]) -> String {
         return "the leader did not respond at the given URLs".to_owned();
     }
     match views.iter().find_map(problem) {
-        Some(problem) if known(views).next().is_none() => format!("{NO_RESPONSE}: {problem}"),
+        Some(problem) if known(views).next().is_none() => format!("no node responded: {problem}"),
         _ => "the cluster has no leader".to_owned(),
     }
 }

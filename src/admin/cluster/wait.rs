@@ -29,6 +29,36 @@ pub(super) enum Goal<'a> {
     Upgraded(u8),
 }
 
+/// The reason why a goal is not reached yet, and the hint to show if the wait times out.
+struct Pending {
+    why: String,
+    hint: &'static str,
+}
+
+impl Pending {
+    fn change(why: impl Into<String>) -> Self {
+        Self {
+            why: why.into(),
+            hint: "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it",
+        }
+    }
+
+    fn no_leader(views: &[View]) -> Self {
+        let why = views::why_no_leader(views);
+        if views::known(views).next().is_some() {
+            return Self::change(why);
+        }
+        let hint = "`evermind doctor` checks every node; if a bootstrap was interrupted, repeat it";
+        Self { why, hint }
+    }
+}
+
+impl AsRef<str> for Pending {
+    fn as_ref(&self) -> &str {
+        &self.why
+    }
+}
+
 /// Polls until the cluster reaches `goal`, printing progress on stderr, and returns the cluster
 /// status. Fails after `timeout`, or as [`poll`] does. `client` has the admin token.
 pub(super) async fn wait(
@@ -37,45 +67,49 @@ pub(super) async fn wait(
     goal: Goal<'_>,
 ) -> Result<ClusterInfo, Failure> {
     let check = |views: &[View], began| goal.check(views, began).cloned();
-    poll((client, true), timeout, check).await?.map_err(|why| {
-        let hint = if why == UNKNOWN {
-            LIST_ALL
-        } else if why.starts_with(views::NO_RESPONSE) {
-            "`evermind doctor` checks every node; if a bootstrap was interrupted, repeat it"
-        } else {
-            "the change continues in the background; use `evermind cluster wait` to wait for it, or `evermind cluster` to check it"
-        };
-        let timeout = humantime::format_duration(timeout);
-        let failure = Failure::new(format!("timed out after {timeout}: {why}"));
-        failure.hint(hint).code(UNAVAILABLE)
-    })
+    poll((client, true), timeout, check)
+        .await?
+        .map_err(|Pending { why, hint }| {
+            let timeout = humantime::format_duration(timeout);
+            let failure = Failure::new(format!("timed out after {timeout}: {why}"));
+            failure.hint(hint).code(UNAVAILABLE)
+        })
 }
 
 impl Goal<'_> {
     /// Returns the cluster status if it shows that this goal is reached, or else a description of
     /// the pending step.
-    fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, String> {
-        let info = views::best(views).ok_or_else(|| views::why_no_leader(views))?;
+    fn check(self, views: &[View], began: Moment) -> Result<&ClusterInfo, Pending> {
+        let info = views::best(views).ok_or_else(|| Pending::no_leader(views))?;
         if let Some(why) = self.pending(info) {
-            return Err(why);
+            return Err(Pending::change(why));
         }
         if matches!(self, Self::Upgraded(_)) {
             return Ok(info);
         }
         if info.joint {
-            return Err("a membership change is in progress".to_owned());
+            return Err(Pending::change("a membership change is in progress"));
         }
         if matches!(self, Self::Added(_) | Self::Removed(_)) {
             return Ok(info);
         }
         let quorum = Quorum::of(views);
         if let Some(id) = quorum.as_ref().and_then(|quorum| quorum.missing.first()) {
-            return Err(format!("{} is a voter and is not up", info.label_of(*id)));
+            return Err(Pending::change(format!(
+                "{} is a voter and is not up",
+                info.label_of(*id)
+            )));
         }
         if matches!(self, Self::AllUp) {
-            quorum.ok_or(UNKNOWN)?;
+            quorum.ok_or_else(|| Pending {
+                why: UNKNOWN.to_owned(),
+                hint: LIST_ALL,
+            })?;
             if let Some(member) = info.members.iter().find(|m| !is_up(m.id, views, began)) {
-                return Err(format!("{} has not responded yet", member.label()));
+                return Err(Pending::change(format!(
+                    "{} has not responded yet",
+                    member.label()
+                )));
             }
         }
         Ok(info)
@@ -201,7 +235,12 @@ mod tests {
     #[test]
     fn every_member_must_have_responded_since_the_command_began() {
         let began = Moment::now();
-        let pending = |silences_ms| Goal::AllUp.check(&leader(began, silences_ms), began).err();
+        let pending = |silences_ms| {
+            Goal::AllUp
+                .check(&leader(began, silences_ms), began)
+                .err()
+                .map(|pending| pending.why)
+        };
         assert_eq!(pending([50, 50]), None);
         assert_eq!(
             pending([1_500, 50]).unwrap(),
