@@ -102,7 +102,8 @@ impl Bucket {
             let read = self.read(&key, all.len(), PART_BYTES);
             let (part, size) = read.map_err(|error| failed("read", url, &error))?;
             if size > SNAPSHOT_BYTES_MAX {
-                return Err(failed("read", url, &"it is larger than any backup"));
+                let error = io::Error::other("it is larger than any backup");
+                return Err(failed("read", url, &error));
             }
             all.extend_from_slice(&part);
             if part.is_empty() || all.len() as u64 >= size {

@@ -1,19 +1,20 @@
 //! Messages and hints for the failures of S3 requests.
 
+use std::error::Error;
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::path::Path;
+use std::time::Duration;
 
 use evermind_process::exit::Failure;
 
 const CREDENTIALS: &str = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that they may list, read, write and delete objects in the bucket";
 const REGION: &str = "set AWS_REGION to the region of the bucket";
 
-/// The hint for an error that contains a text. The first match applies.
+/// The hint for an error of the server or of a library that contains a text. The first match
+/// applies. `object_store` exposes these causes only as text.
 #[rustfmt::skip]
 const HINTS: &[(&str, &str)] = &[
     ("169.254.169.254", "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; ~/.aws is not read"),
-    ("does not use TLS", "use https:// in AWS_ENDPOINT_URL, or set AWS_ALLOW_HTTP=true on a trusted network"),
     ("invalid peer certificate", "if the server has a private CA, set AWS_CA_BUNDLE to the CA's PEM file"),
     ("NoSuchBucket", "create the bucket, or correct its name: Evermind does not create buckets"),
     ("NoSuchKey", "`evermind backup list s3://BUCKET/PREFIX` shows the existing backups"),
@@ -23,17 +24,46 @@ const HINTS: &[(&str, &str)] = &[
     ("redirect", REGION),
     ("401 Unauthorized", CREDENTIALS),
     ("403 Forbidden", CREDENTIALS),
-    ("no response within", "check that the server in AWS_ENDPOINT_URL responds; on a slow link, raise AWS_TIMEOUT"),
 ];
 
+/// The failure of one HTTP request, as reported to `object_store`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("the endpoint does not use TLS")]
+    NoTls,
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
+    #[error("{0}")]
+    Broken(String),
+    /// The server refused to read an object, for example because it is encrypted with another key.
+    #[error("the server responded with 400 Bad Request: {body}")]
+    Unreadable { body: String },
+}
+
+impl RequestError {
+    fn among_causes<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e Self> {
+        error
+            .downcast_ref()
+            .or_else(|| Self::among_causes(error.source()?))
+    }
+}
+
 /// Returns the failure "cannot VERB URL", with a hint.
-pub(super) fn failed(verb: &str, url: &Path, error: &dyn Display) -> Failure {
+pub(super) fn failed(verb: &str, url: &Path, error: &(dyn Error + 'static)) -> Failure {
     let why = without_xml(&error.to_string());
     let hint = HINTS.iter().find(|(text, _)| why.contains(text));
-    let hint = hint.map_or(
-        "check the server, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-        |(_, hint)| hint,
-    );
+    let hint = match (hint, RequestError::among_causes(error)) {
+        (Some(&(_, hint)), _) => hint,
+        (None, Some(RequestError::NoTls)) => {
+            "use https:// in AWS_ENDPOINT_URL, or set AWS_ALLOW_HTTP=true on a trusted network"
+        }
+        (None, Some(RequestError::Timeout(_))) => {
+            "check that the server in AWS_ENDPOINT_URL responds; on a slow link, raise AWS_TIMEOUT"
+        }
+        (None, _) => {
+            "check the server, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        }
+    };
     Failure::new(format!("cannot {verb} {}: {why}", url.display())).hint(hint)
 }
 
@@ -41,7 +71,10 @@ pub(super) fn failed(verb: &str, url: &Path, error: &dyn Display) -> Failure {
 pub(super) fn concerns_one_object(error: &object_store::Error) -> bool {
     use object_store::Error::{NotFound, PermissionDenied};
     matches!(error, NotFound { .. } | PermissionDenied { .. })
-        || error.to_string().contains("400 Bad Request")
+        || matches!(
+            RequestError::among_causes(error),
+            Some(RequestError::Unreadable { .. })
+        )
 }
 
 /// Keeps only the code and the message of the server's response. The rest may quote the request,
@@ -72,7 +105,8 @@ pub(super) fn check_variables(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<(), Failure> {
     for (name, value) in variables {
-        let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
+        let name = name.to_string_lossy();
+        let value = value.to_string_lossy();
         if name.starts_with("AWS_") && value.contains(char::is_control) {
             return Err(
                 Failure::usage(format!("{name} contains a control character"))
@@ -113,7 +147,7 @@ mod tests {
     fn a_refusal_is_one_line_without_the_request() {
         let error = "status code: 403 Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code>\
             <Message>Check your\nkey.</Message><CanonicalRequest>x-amz-security-token:t</CanonicalRequest></Error>";
-        let failure = failed("list", Path::new("s3://b"), &error);
+        let failure = failed("list", Path::new("s3://b"), &std::io::Error::other(error));
         assert_eq!(
             failure.message,
             "cannot list s3://b: status code: 403 Forbidden: SignatureDoesNotMatch: Check your key."

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use evermind_process::exit::Failure;
 use http::StatusCode;
-use http::header::CONTENT_RANGE;
+use http::header::{CONTENT_RANGE, RANGE};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect};
@@ -22,6 +22,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
+use super::error::RequestError;
 use super::listing;
 
 /// The largest response body. A part of a backup has 8 MiB, and a page of a listing under 2 MiB.
@@ -93,16 +94,23 @@ struct Service {
 }
 
 impl Service {
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, AnyError> {
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, RequestError> {
         let query = request.uri().query().unwrap_or_default();
         let is_listing = query.split('&').any(|pair| pair == "list-type=2");
-        let (mut head, body) = self.client.request(request).await?.into_parts();
+        let is_read = request.headers().contains_key(RANGE);
+        let response = self.client.request(request).await;
+        let (mut head, body) = response.map_err(|error| broken(&error))?.into_parts();
         // `rclone serve s3` sends a range with status 200, which `object_store` would refuse.
         if head.status == StatusCode::OK && head.headers.contains_key(CONTENT_RANGE) {
             head.status = StatusCode::PARTIAL_CONTENT;
         }
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await?;
-        let mut body = body.to_bytes();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let mut body = body.map_err(|error| broken(&*error))?.to_bytes();
+        // `object_store` has no public type for this status.
+        if is_read && head.status == StatusCode::BAD_REQUEST {
+            let body = String::from_utf8_lossy(&body).into_owned();
+            return Err(RequestError::Unreadable { body });
+        }
         if is_listing {
             body = listing::without_unusable_keys(&String::from_utf8_lossy(&body)).into();
         }
@@ -113,25 +121,61 @@ impl Service {
 #[async_trait::async_trait]
 impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (kind, why) = if request.uri().scheme_str() == Some("https") || self.allows_http {
-            // Every request that this module sends may be repeated, which `Request` allows.
-            match tokio::time::timeout(self.timeout, self.exchange(request)).await {
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(error)) => (
-                    HttpErrorKind::Request,
-                    Failure::caused_by("the request failed", &*error).message,
-                ),
-                Err(_) => (
-                    HttpErrorKind::Request,
-                    format!("no response within {:?}", self.timeout),
-                ),
-            }
+        let response = if request.uri().scheme_str() == Some("https") || self.allows_http {
+            let response = tokio::time::timeout(self.timeout, self.exchange(request)).await;
+            response.unwrap_or(Err(RequestError::Timeout(self.timeout)))
         } else {
-            (
-                HttpErrorKind::Unknown,
-                "the endpoint does not use TLS".to_owned(),
-            )
+            Err(RequestError::NoTls)
         };
-        Err(HttpError::new_boxed(kind, why.into()))
+        response.map_err(|error| {
+            let kind = match error {
+                // Every request that this module sends may be repeated, which `Request` allows.
+                RequestError::Broken(_) | RequestError::Timeout(_) => HttpErrorKind::Request,
+                RequestError::NoTls | RequestError::Unreadable { .. } => HttpErrorKind::Unknown,
+            };
+            HttpError::new(kind, error)
+        })
+    }
+}
+
+fn broken(error: &(dyn Error + 'static)) -> RequestError {
+    RequestError::Broken(Failure::caused_by("the request failed", error).message)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use object_store::ObjectStoreExt as _;
+    use object_store::aws::AmazonS3Builder;
+
+    use super::super::error::{concerns_one_object, failed};
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_keep_their_type_inside_object_store() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut head = BufReader::new(&stream).lines();
+            while !head.next().unwrap().unwrap().is_empty() {}
+            stream.write_all(b"HTTP/1.1 400 \r\ncontent-length: 0\r\n\r\n")
+        });
+        for allows_http in [false, true] {
+            let s3 = AmazonS3Builder::new()
+                .with_bucket_name("b")
+                .with_endpoint(&endpoint)
+                .with_allow_http(allows_http)
+                .with_skip_signature(true)
+                .with_http_connector(Connector::from_env().unwrap());
+            let s3 = s3.build().unwrap();
+            let error = s3.get_range(&"k".into(), 0..1).await.unwrap_err();
+            assert_eq!(concerns_one_object(&error), allows_http, "{error}");
+            let hint = failed("read", Path::new("s3://b/k"), &error).hint.unwrap();
+            assert_eq!(hint.contains("AWS_ALLOW_HTTP"), !allows_http, "{error}");
+        }
     }
 }
