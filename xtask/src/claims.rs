@@ -1,6 +1,6 @@
 //! `cargo xtask claims`: how much code has changed since the published results were measured.
 //!
-//! Results are rows of a table whose last column names a commit, on the pages in [`pages`]. A
+//! Results are rows of a table whose last column names a commit, in [`SOURCES`] or [`pages`]. A
 //! release needs recent results: `cargo xtask dist` runs this first.
 
 use std::collections::BTreeMap;
@@ -11,16 +11,11 @@ use anyhow::{Context, Result, ensure};
 use crate::process;
 use crate::workspace::Workspace;
 
-/// Pages that publish results of measurements, and must name their commits.
-const PAGES_WITH_RESULTS: [&str; 7] = [
-    "docs/operate/capacity.md",
-    "docs/guides/optimization.md",
-    "docs/concepts/comparison.md",
-    "docs/concepts/performance.md",
-    "docs/concepts/scaling.md",
-    "docs/concepts/security.md",
-    "docs/internals/verification.md",
-];
+/// The page that names the commits of the results on the user pages.
+const SOURCES: &str = "docs/internals/lab/results.md";
+
+/// Pages that must name the commits of their results.
+const PAGES_WITH_RESULTS: [&str; 2] = [SOURCES, "docs/internals/verification.md"];
 
 /// The files that the results depend on: the server, every client library, and the dependencies.
 const PRODUCT: &[&str] = &[
@@ -84,8 +79,9 @@ fn check(workspace: &Workspace) -> Result<(String, usize)> {
         git(&["rev-parse", "--is-shallow-repository"])?.trim() == "false",
         "a shallow clone has no history\nhint: git fetch --unshallow"
     );
-    let (pages, mut claims) = (pages(workspace)?, Vec::new());
-    for page in pages.lines() {
+    let pages = pages(workspace)?;
+    let mut claims = Vec::new();
+    for page in pages.lines().chain([SOURCES]) {
         let text = fs::read_to_string(workspace.root().join(page)).context(page.to_owned())?;
         let rows = rows(&text);
         let is_missing = rows.is_empty() && PAGES_WITH_RESULTS.contains(&page);
@@ -107,7 +103,8 @@ fn check(workspace: &Workspace) -> Result<(String, usize)> {
 }
 
 fn table(claims: &[Claim<'_>], changed: &BTreeMap<String, usize>) -> (String, usize) {
-    let (mut lines, mut old) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut old = 0;
     for (page, what, commit) in claims {
         let changed = changed[commit];
         old += usize::from(changed > CHANGED_MAX);
@@ -132,7 +129,9 @@ fn rows(page: &str) -> Vec<(String, String)> {
 /// Counts the changed lines of a diff, without comments and blank lines. A line that was replaced
 /// by another one counts once, and a moved file not at all.
 fn lines_changed(diff: &str) -> usize {
-    let (mut all, mut added, mut removed) = (0, 0_usize, 0_usize);
+    let mut all = 0;
+    let mut added = 0_usize;
+    let mut removed = 0_usize;
     for line in diff.lines() {
         if line.starts_with("@@") {
             all += std::mem::take(&mut added).max(std::mem::take(&mut removed));
@@ -171,6 +170,20 @@ mod tests {
         for page in PAGES_WITH_RESULTS {
             let text = fs::read_to_string(root.join(page)).expect(page);
             assert!(!rows(&text).is_empty(), "{page}");
+        }
+        let sources = fs::read_to_string(root.join(SOURCES)).expect(SOURCES);
+        for page in [
+            "capacity",
+            "comparison",
+            "optimization",
+            "performance",
+            "scaling",
+            "security",
+        ] {
+            let row = sources
+                .lines()
+                .find(|line| line.contains(&format!("/{page}.md")));
+            assert_eq!(rows(row.expect(page)).len(), 1, "{page}");
         }
     }
 }

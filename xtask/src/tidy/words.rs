@@ -33,6 +33,9 @@ const EXEMPT: [&str; 4] = [
     "fuzz/corpus/",
 ];
 
+/// Folders whose pages state results, and leave the commits to the lab notebook.
+const USER_PAGES: [&str; 3] = ["docs/concepts/", "docs/guides/", "docs/operate/"];
+
 /// Returns one message for each violation in a file.
 pub(super) fn problems(file: &str, mut text: &str) -> Vec<String> {
     if EXEMPT.iter().any(|prefix| file.starts_with(prefix)) {
@@ -48,12 +51,20 @@ pub(super) fn problems(file: &str, mut text: &str) -> Vec<String> {
     let is_page = std::path::Path::new(file)
         .extension()
         .is_some_and(|end| end == "md");
-    let (mut problems, mut recent, mut previous) = (Vec::new(), Vec::new(), "");
+    let is_for_users = USER_PAGES.iter().any(|folder| file.starts_with(folder));
+    let mut problems = Vec::new();
+    let mut recent = Vec::new();
+    let mut previous = "";
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         let first = docstring(previous, line).and_then(|text| text.split_whitespace().next());
         if let Some(word) = first.filter(|word| OPENINGS.contains(word)) {
             problems.push(format!(
                 "{file}:{number}: start the docstring with a noun or a verb, not \"{word}\""
+            ));
+        }
+        if is_for_users && line.split('`').skip(1).any(is_commit) {
+            problems.push(format!(
+                "{file}:{number}: move the commit to docs/internals/lab/results.md"
             ));
         }
         previous = line;
@@ -84,6 +95,12 @@ pub(super) fn problems(file: &str, mut text: &str) -> Vec<String> {
     problems
 }
 
+fn is_commit(text: &str) -> bool {
+    matches!(text.len(), 7..=12 | 40)
+        && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && text.contains(char::is_alphabetic)
+}
+
 /// Returns the text of `line` if it is the first line of a Rust or TypeScript docstring.
 fn docstring<'t>(previous: &str, line: &'t str) -> Option<&'t str> {
     let after = |marker| {
@@ -112,6 +129,13 @@ mod tests {
         ] {
             assert_eq!(problems("a.rs", text).len(), 1, "{text}");
         }
+    }
+
+    #[test]
+    fn only_user_pages_must_not_name_a_commit() {
+        let text = "Measured at `f372824d`.\nThe limit is `1000000`.";
+        assert_eq!(problems("docs/operate/upgrade.md", text).len(), 1);
+        assert!(problems("docs/internals/faults.md", text).is_empty());
     }
 
     #[test]
