@@ -46,7 +46,7 @@ metrics! {
     LEASES = "evermind_leases" Gauge [] "Number of locks and permits currently held",
     WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
     DEADLOCKS = "evermind_deadlocks" Gauge [] "Number of groups of sessions that wait for each other's locks",
-    DEADLOCK_SEARCHES_INCOMPLETE = "evermind_deadlock_searches_incomplete" Gauge [] "Number of identities with too many waits for a complete search, whose deadlocks may be missing from the count",
+    DEADLOCK_SEARCHES_INCOMPLETE = "evermind_deadlock_searches_incomplete" Gauge [] "Number of tenants with too many waits for a complete search, whose deadlocks may be missing from the count",
     LIMIT_USAGE = "evermind_limit_usage_ratio" Gauge ["limit"] "Used fraction of a cluster-wide limit, from 0 to 1",
     LOCK_WAIT = "evermind_lock_wait_seconds" Histogram [] "Wait time of the acquires granted through this node",
     REQUESTS = "evermind_http_requests" Counter ["operation", "outcome"] "HTTP requests and the operations of batches, by outcome: ok, queued, disconnected, or the error code",

@@ -37,9 +37,9 @@ parameters! {
     KeyQuery = required(query("key", key()));
     KeyFilter = query("key", key());
     Prefix = query("prefix", text("Only include locks whose key starts with this prefix."));
-    Identity = path("identity", identity("The identity that the lock or session belongs to."));
-    IdentityFilter = query("identity", identity("Only include the sessions of this identity."));
-    DeadlockFilter = query("identity", identity("Only include the deadlocks of this identity.")),
+    Identity = path("identity", identity("The tenant that the lock or session belongs to."));
+    IdentityFilter = query("identity", identity("Only include the sessions of this tenant."));
+    DeadlockFilter = query("identity", identity("Only include the deadlocks of this tenant.")),
         query("cursor", identity("The `cursor` of the previous page."));
     Ticket = path("ticket", count("The waiter's ticket (queue sequence number)."));
     SessionName = path("name", text("The session's public name, for example `ses_7`."));
@@ -104,7 +104,7 @@ parameters! {
         header("Idempotency-Key", name(
             "Makes the operation take effect at most once. A request that is repeated within 60 s \
             of its outcome changes nothing, and reports the current state. The key is scoped to \
-            the identity, the prefix of the API key and the path. Reusing it with a different body \
+            the tenant, the prefix of the API key and the path. Reusing it with a different body \
             returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters.",
             REQUEST_ID_BYTES_MAX, VISIBLE)),
         header("Evermind-Client", name(
