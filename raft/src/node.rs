@@ -65,7 +65,7 @@ use self::reads::read_barrier::ReadBarrier;
 use self::shared::shutdown::Resources;
 use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
-use self::writes::lanes::{Lanes, forcing_tenant};
+use self::writes::write_limits::{Lanes, forcing_tenant};
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 

@@ -7,7 +7,7 @@
 pub(super) mod acquisition;
 mod inflight;
 pub(super) mod keep_alives;
-pub(super) mod lanes;
 mod operations;
 pub(super) mod proposer;
+pub(super) mod write_limits;
 pub(super) mod writer;

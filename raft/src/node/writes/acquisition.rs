@@ -16,8 +16,8 @@ use evermind_lock::outcome::Outcome;
 use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
-use super::lanes::{Gate, Permit};
 use super::operations::Answer;
+use super::write_limits::{Gate, Permit};
 use super::writer::{Submitted, Writer};
 use crate::api::NodeError;
 

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::lanes::Permit;
+use super::write_limits::Permit;
 use super::writer::Writer;
 use crate::api::NodeError;
 use crate::shares::{RESERVED_SLOTS, has_room};
@@ -114,7 +114,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::node::writes::lanes::Lanes;
+    use crate::node::writes::write_limits::Lanes;
 
     #[test]
     fn a_hundred_greedy_tenants_leave_keep_alives_to_a_newcomer() {

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::applied::FollowUps;
 
-use super::lanes::Permit;
+use super::write_limits::Permit;
 use crate::api::NodeError;
 use crate::node::shared::leader_hint::LeaderHint;
 

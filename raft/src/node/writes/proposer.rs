@@ -252,7 +252,7 @@ mod tests {
     use super::*;
     use crate::node::membership::admission::NoMembers;
     use crate::node::testing;
-    use crate::node::writes::lanes::Permit;
+    use crate::node::writes::write_limits::Permit;
     use crate::peer::{AddressBook, Connect, PeerEndpoint, PeerStream};
 
     /// A network on which no connection comes up.

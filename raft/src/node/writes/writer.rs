@@ -15,8 +15,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::submit::{LEADER_WAIT_MAX, Submitted};
-use super::lanes::Permit;
 use super::operations::Operations;
+use super::write_limits::Permit;
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 use crate::node::shared::leader_hint::LeaderHint;

@@ -7,8 +7,8 @@ use evermind_lock::outcome::{Decision, Granted, HeldReason, Refusal};
 use super::*;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::testing;
-use crate::node::writes::lanes::Lanes;
 use crate::node::writes::operations::FollowUps;
+use crate::node::writes::write_limits::Lanes;
 use crate::node::writes::writer::ProposerQueue;
 
 const WINDOW: Duration = Duration::from_mins(2);

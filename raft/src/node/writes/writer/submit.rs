@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Writer;
 use crate::api::NodeError;
 use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::writes::lanes::{Gate, Permit};
 use crate::node::writes::operations::{Answer, AnswerReceiver};
+use crate::node::writes::write_limits::{Gate, Permit};
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 

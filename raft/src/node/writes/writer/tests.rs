@@ -13,6 +13,7 @@ use evermind_storage::state_machine::Applied;
 
 use super::*;
 use crate::node::testing;
+use crate::node::writes::write_limits::Admitted;
 
 fn resource() -> Resource {
     Resource {
@@ -57,10 +58,10 @@ impl Log {
                 holder: Holder::new(holder).unwrap(),
             })
         };
-        let permit = Permit::default();
+        let admitted = Admitted::default();
         let submitted = self
             .writer
-            .submit(action.clone(), permit, Duration::ZERO, None, attachment)
+            .submit(action.clone(), admitted, Duration::ZERO, None, attachment)
             .unwrap();
         self.apply(submitted.id, action);
         submitted
