@@ -1,12 +1,10 @@
-//! Admission control: limits on each client's connections, requests, listings and CPU time.
+//! Admission control: connections, request rates, and the use of `evermind_admission` for batches
+//! and large reads.
 
 pub(crate) mod batch_pool;
-pub(crate) mod batch_turns;
 pub(crate) mod browsers;
-pub(crate) mod pages;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal_log;
-pub(crate) mod shares;
 pub(crate) mod slots;
 pub(crate) mod time_shares;
 pub(crate) mod unknown_keys;

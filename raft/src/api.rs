@@ -167,12 +167,10 @@ pub enum NodeError {
     /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already,
     /// or the caller's identity stayed at its own limit of pending operations while this request
     /// waited for 5 s. Nothing was proposed.
-    #[error("this node has too many open requests")]
+    #[error("{}", evermind_admission::limits::ACQUIRES.refusal.message())]
     TooManyOperations,
     /// The caller's identity (tenant) already has 16 list requests queued on this node.
-    #[error(
-        "16 listings of this identity are already queued on this node: send fewer concurrently"
-    )]
+    #[error("{}", evermind_admission::limits::QUEUED_LISTINGS.refusal.message())]
     TooManyListings,
     /// The leadership transfer failed; contains the reason.
     #[error("the leadership was not transferred: {0}")]

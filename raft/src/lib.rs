@@ -6,4 +6,3 @@ pub mod api;
 pub mod log_throttle;
 pub mod node;
 pub mod peer;
-pub mod shares;

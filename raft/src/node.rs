@@ -3,7 +3,7 @@
 //! The path of an operation:
 //!
 //! 1. [`Node`] submits it to the `writer`, which assigns an id. An operation of a
-//!    tenant first waits for room in its identity's `lanes`.
+//!    tenant first waits for room in its `write_limits`.
 //! 2. The `proposer` sends it to the leader, locally or over the peer transport.
 //! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
 //! 4. Every node applies the entry. The node that has the client's connection then responds.
@@ -30,6 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use evermind_admission::limits::LISTINGS;
+use evermind_admission::{Pool, RoundRobin};
 use evermind_lock::command::{Acquire, Action, NodeId, SessionStep};
 use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
@@ -50,8 +52,7 @@ pub use self::membership::succession::SuccessionError;
 pub use self::shared::shutdown::StopReason;
 pub use self::time::clock::{Clocks, SystemClocks};
 pub use self::watch::{
-    EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, SUBSCRIBERS_MAX,
-    SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
+    EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, Subscription,
 };
 pub use self::writes::acquisition::Acquisition;
 pub use crate::peer::Survey;
@@ -60,12 +61,11 @@ pub use evermind_storage::state_machine::BackupFile;
 
 use self::consensus::Raft;
 use self::membership::history_store::HistoryStore;
-use self::reads::listings::ListingQueue;
 use self::reads::read_barrier::ReadBarrier;
 use self::shared::shutdown::Resources;
 use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
-use self::writes::write_limits::{Lanes, forcing_tenant};
+use self::writes::write_limits::{WriteLimits, forcing_tenant};
 use crate::api::{Consistency, NodeError};
 use crate::peer::{JoinToken, PeerClient, Replaces};
 
@@ -87,12 +87,13 @@ struct Inner {
     histories: Arc<HistoryStore>,
     read_barrier: ReadBarrier,
     keep_alives: KeepAlives,
-    lanes: Lanes,
+    write_limits: WriteLimits,
     /// True once a linearizable read has succeeded since the start.
     is_caught_up: Arc<AtomicBool>,
     timing: &'static str,
     executor: Arc<dyn BlockingExecutor>,
-    listings: Arc<ListingQueue>,
+    queued_listings: Pool,
+    listings: RoundRobin,
     resources: Resources,
 }
 
@@ -104,8 +105,9 @@ impl Node {
             identity: identity.clone(),
             key: acquire.claim.keys.first().clone(),
         };
-        let gate = (self.inner.lanes).for_acquire(identity, acquire.claim.keys.count());
-        Acquisition::start(&self.inner.state.writer, acquire, resource, gate)
+        let key_count = acquire.claim.keys.count();
+        let limit = self.inner.write_limits.for_acquire(identity, key_count);
+        Acquisition::start(&self.inner.state.writer, acquire, resource, limit)
     }
 
     /// Replicates any action except an acquire, and returns the state machine's result. Once
@@ -166,20 +168,21 @@ impl Node {
         action: Action,
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
-        let gate = self.inner.lanes.for_action(identity, &action);
-        let permit = match gate.try_enter() {
-            Some(permit) => permit,
+        let limit = self.inner.write_limits.for_action(identity, &action);
+        let admitted = match limit.try_enter() {
+            Some(admitted) => admitted,
             // Boxed, so that the usual path has a small future.
-            None => Box::pin(state.writer.admit(gate)).await?,
+            None => Box::pin(state.writer.admit(limit)).await?,
         };
         if let Action::Session(command) = &action
             && command.step == SessionStep::KeepAlive
         {
-            let own = self.inner.lanes.other_keep_alives(&permit);
             let keep_alives = &self.inner.keep_alives;
-            return (keep_alives.keep(command.caller, command.id, permit, own)).await;
+            return keep_alives
+                .keep(identity, command.caller, command.id, admitted.permit)
+                .await;
         }
-        state.writer.decide_admitted(action, permit).await
+        state.writer.decide_admitted(action, admitted).await
     }
 
     /// Returns `true` if clients should send their session keep-alives to another node: this node
@@ -211,12 +214,16 @@ impl Node {
         identity: &IdentityId,
         list: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, NodeError> {
-        let permit = self.inner.listings.acquire(identity).await?;
+        let Ok(queued) = self.inner.queued_listings.take(identity) else {
+            return Err(NodeError::TooManyListings);
+        };
+        let permit = self.inner.listings.acquire(Some(identity)).await;
+        drop(queued);
         let (done, page) = oneshot::channel();
         let executor = Arc::clone(&self.inner.executor);
         let list = move || {
             // The pause keeps back-to-back listings from occupying a CPU core.
-            let mut pause = executor.throttle(3);
+            let mut pause = executor.throttle(LISTINGS.time_divisor);
             let _ = done.send(list());
             pause();
             drop(permit);

@@ -1,21 +1,20 @@
 //! Limits the time that a node spends on large reads: event streams, listings and statistics.
 //!
 //! Their responses are built on the threads that also serve lock operations and heartbeats. The
-//! work is split into short steps, scheduled round-robin between identities (tenants). All steps
+//! work is split into short steps, scheduled round-robin between tenants. All steps
 //! pause when their total time exceeds the budget. Steps differ in length by a factor of 1,000, so
-//! an identity also pauses when it exceeds an equal share of the budget.
+//! a tenant also pauses when it exceeds an equal share of the budget.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_admission::RoundRobin;
+use evermind_admission::limits::LARGE_READS;
 use evermind_lock::names::IdentityId;
-use tokio::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Large reads, such as listings and event streams, may use `1 / DIVISOR` of one thread's time.
-/// Sending their results takes about as much time again.
-const DIVISOR: u32 = 4;
 /// The amount by which large reads may overrun their time budget before they pause. Timers have a
 /// resolution of 1 ms, so pausing after every short read would waste most of the budget.
 const AHEAD_MAX: Duration = Duration::from_millis(8);
@@ -28,28 +27,26 @@ const REQUEST_COST: Duration = Duration::from_micros(250);
 /// The cap on the time charged for one step of a large read. A step that takes longer is assumed to
 /// have been interrupted, for example by a process pause.
 const STEP_COST_MAX: Duration = Duration::from_millis(50);
-/// The time for which an identity can save up its share. An identity with short steps needs this
+/// The time for which a tenant can save up its share. A tenant with short steps needs this
 /// to catch up after it has waited for the long steps of others.
 const SAVED_MAX: Duration = Duration::from_secs(1);
 
-/// Divides a node's time budget for large reads fairly between identities.
+/// Divides a node's time budget for large reads fairly between tenants.
 pub(crate) struct TimeShares {
+    queue: RoundRobin,
     /// The time at which the time budget will have recovered from the cost of all earlier large
-    /// reads. A read that has to wait for the budget waits for this mutex, so reads run in FIFO
-    /// order.
+    /// reads.
     paid_at: Mutex<Instant>,
-    /// The FIFO queue of each identity; `None` is the operator. Bounded by the number of licences.
-    identities: parking_lot::Mutex<HashMap<Option<IdentityId>, Arc<Queue>>>,
-    /// Has one more reference for each identity that wants to run a step.
+    /// The latest step of each tenant; `None` is the operator. Bounded by the number of licences.
+    latest: Mutex<HashMap<Option<IdentityId>, Step>>,
+    /// Has one more reference for each tenant that wants to run a step.
     contenders: Arc<()>,
 }
 
-type Queue = Mutex<Option<Step>>;
-
-/// The latest step of an identity.
+/// The latest step of a tenant.
 #[derive(Clone, Copy)]
 struct Step {
-    /// The time from which the share of the identity pays for the step.
+    /// The time from which the share of the tenant pays for the step.
     charged_from: Instant,
     /// The time in which the whole budget recovers from the step.
     recovery: Duration,
@@ -58,59 +55,60 @@ struct Step {
 impl TimeShares {
     pub(crate) fn new() -> Self {
         Self {
+            queue: RoundRobin::default(),
             paid_at: Mutex::new(Instant::now()),
-            identities: parking_lot::Mutex::default(),
+            latest: Mutex::default(),
             contenders: Arc::default(),
         }
     }
 
     /// Runs one step of a large read once the time budget allows it. Cancel-safe.
-    pub(crate) async fn run<T>(
-        &self,
-        identity: Option<&IdentityId>,
-        step: impl FnOnce() -> T,
-    ) -> T {
-        self.charge(identity, WRITE_COST, step).await
+    pub(crate) async fn run<T>(&self, tenant: Option<&IdentityId>, step: impl FnOnce() -> T) -> T {
+        self.charge(tenant, WRITE_COST, step).await
     }
 
     /// Runs the first step of a large read. Works like [`Self::run`], but charges the time budget
     /// `REQUEST_COST` instead of `WRITE_COST`. Cancel-safe.
     pub(crate) async fn begin<T>(
         &self,
-        identity: Option<&IdentityId>,
+        tenant: Option<&IdentityId>,
         step: impl FnOnce() -> T,
     ) -> T {
-        self.charge(identity, REQUEST_COST, step).await
+        self.charge(tenant, REQUEST_COST, step).await
     }
 
     async fn charge<T>(
         &self,
-        identity: Option<&IdentityId>,
+        tenant: Option<&IdentityId>,
         fixed_cost: Duration,
         step: impl FnOnce() -> T,
     ) -> T {
-        let own = Arc::clone(self.identities.lock().entry(identity.cloned()).or_default());
-        // An identity has at most one step in the node's queue, so identities take turns.
-        let mut latest = own.lock().await;
-        let _contender = Arc::clone(&self.contenders);
-        let charged_from = match *latest {
-            Some(step) => self.pay_for(step).await,
-            None => Instant::now(),
+        let key = tenant.cloned();
+        let pause = async {
+            let contender = Arc::clone(&self.contenders);
+            let latest = self.latest.lock().get(&key).copied();
+            let charged_from = match latest {
+                Some(step) => self.pay_for(step).await,
+                None => Instant::now(),
+            };
+            (contender, charged_from)
         };
-        let mut paid_at = self.paid_at.lock().await;
-        if *paid_at > Instant::now() + AHEAD_MAX {
-            sleep_until(*paid_at - AHEAD_MAX).await;
+        let (_permit, (_contender, charged_from)) = self.queue.acquire_after(tenant, pause).await;
+        let paid_at = *self.paid_at.lock();
+        if paid_at > Instant::now() + AHEAD_MAX {
+            sleep_until(paid_at - AHEAD_MAX).await;
         }
         // Use the runtime's clock: in the simulator, it does not advance during a step.
         let began = Instant::now();
         let result = step();
         let cost = began.elapsed().min(STEP_COST_MAX) + fixed_cost;
-        let recovery = cost * DIVISOR;
-        *paid_at = began.max(*paid_at) + recovery;
-        *latest = Some(Step {
+        let recovery = cost * LARGE_READS.time_divisor;
+        *self.paid_at.lock() = began.max(paid_at) + recovery;
+        let latest = Step {
             charged_from,
             recovery,
-        });
+        };
+        self.latest.lock().insert(key, latest);
         result
     }
 
@@ -125,7 +123,7 @@ impl TimeShares {
             if paid_at <= now + AHEAD_MAX {
                 return paid_at + (now - paid_at).saturating_sub(SAVED_MAX);
             }
-            // The share grows when other identities finish.
+            // The share grows when other tenants finish.
             let recount_at = now + step.recovery.max(AHEAD_MAX);
             sleep_until(recount_at.min(paid_at - AHEAD_MAX)).await;
         }
@@ -145,10 +143,11 @@ mod tests {
 
     /// Runs one step for each name at once. Returns the time until all are done.
     async fn elapsed(names: impl Iterator<Item = String>) -> Duration {
-        let (shares, began) = (&TimeShares::new(), Instant::now());
+        let shares = &TimeShares::new();
+        let began = Instant::now();
         let step = |name: String| async move {
-            let identity = IdentityId::new(&name).unwrap();
-            (shares.run(Some(&identity), || std::thread::sleep(STEP))).await;
+            let tenant = IdentityId::new(&name).unwrap();
+            shares.run(Some(&tenant), || std::thread::sleep(STEP)).await;
         };
         join_all(names.map(step)).await;
         began.elapsed()
@@ -165,7 +164,8 @@ mod tests {
 
     #[tokio::test]
     async fn new_requests_are_charged_even_if_their_steps_take_no_time() {
-        let (shares, began) = (TimeShares::new(), Instant::now());
+        let shares = TimeShares::new();
+        let began = Instant::now();
         join_all((0..101).map(|_| shares.begin(None, || ()))).await;
         assert!(began.elapsed() + AHEAD_MAX >= Duration::from_millis(100));
     }
@@ -173,7 +173,8 @@ mod tests {
     #[tokio::test]
     async fn another_identity_does_not_wait_for_the_backlog() {
         let [busy, other] = ["busy", "other"].map(|name| IdentityId::new(name).unwrap());
-        let (shares, done) = (TimeShares::new(), Cell::new(0));
+        let shares = TimeShares::new();
+        let done = Cell::new(0);
         let step = || {
             std::thread::sleep(STEP);
             done.set(done.get() + 1);
@@ -189,12 +190,12 @@ mod tests {
         let shares = TimeShares::new();
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {
-            let identity = IdentityId::new(&step_ms.to_string()).unwrap();
+            let tenant = IdentityId::new(&step_ms.to_string()).unwrap();
             let cost = Duration::from_millis(step_ms);
             let mut used_ms = 0;
             while Instant::now() < end {
                 shares
-                    .charge(Some(&identity), cost, || used_ms += step_ms)
+                    .charge(Some(&tenant), cost, || used_ms += step_ms)
                     .await;
             }
             used_ms

@@ -19,6 +19,16 @@ use super::problem::{Facts, Problem};
 /// The maximum `Retry-After` for a held lock, which may be released long before its lease expires.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 
+impl From<evermind_admission::Refusal> for Problem {
+    fn from(refusal: evermind_admission::Refusal) -> Self {
+        let code = match refusal {
+            evermind_admission::Refusal::RateLimited(_) => Code::RateLimited,
+            evermind_admission::Refusal::LimitReached(_) => Code::LimitReached,
+        };
+        Problem::new(code, refusal.message())
+    }
+}
+
 impl From<NodeError> for Problem {
     fn from(error: NodeError) -> Self {
         let detail = error.to_string();

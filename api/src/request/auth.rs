@@ -6,7 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::{KeyHash, KeyId};
+use evermind_admission::{Permit, Pool, Usage};
+use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::licence::FoundKey;
 use evermind_lock::names::Key;
 use evermind_lock::outcome::Refusal;
@@ -21,7 +22,6 @@ use super::state::AppState;
 use super::timeout::poll_or_timeout;
 use crate::admission::Purpose;
 use crate::admission::rate_limit::AddressRate;
-use crate::admission::shares::Share;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::Backend;
 use crate::contract::admin_tokens::AdminTokens;
@@ -31,7 +31,7 @@ use crate::contract::secrets::{SecretKind, hash, is_secret};
 /// An authenticated request. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
-    _share: Share,
+    _permit: Permit,
 }
 
 /// The result of checking a request's API key, before the body is read.
@@ -98,7 +98,10 @@ pub(crate) async fn authenticate<B: Backend>(
     // 3. Apply the limits of the licence, before the body is read: a request that never sends its
     //    body counts too.
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
-    (state.policy.check_rate(caller.licence, purpose)).inspect_err(note)?;
+    state
+        .policy
+        .check_rate(caller.licence, purpose)
+        .inspect_err(note)?;
     let now_ms = state.wall_ms();
     if caller
         .terms
@@ -110,13 +113,26 @@ pub(crate) async fn authenticate<B: Backend>(
     if !caller.status.is_active() {
         return Ok(Authentication::Deferred(Refusal::LicenceInactive.into()));
     }
-    let share = state.shares.take(caller.licence, purpose);
-    let share = share.inspect_err(note)?;
+    let permit = admit(&state.requests, caller.licence, purpose).inspect_err(note)?;
     connection.accept_key()?;
     Ok(Authentication::Admitted(Admitted {
         caller,
-        _share: share,
+        _permit: permit,
     }))
+}
+
+/// Admits a request, or refuses it with 429 if its licence is at the concurrency limit.
+fn admit(requests: &Pool, licence: LicenceId, purpose: Purpose) -> Result<Permit, Problem> {
+    let permit = match purpose {
+        Purpose::Acquire => requests.take_long_lived(licence),
+        _ => requests.take(licence),
+    };
+    permit.map_err(|refusal| {
+        let Usage { units, long_lived } = requests.usage(licence);
+        let message = refusal.message();
+        let detail = format!("{message} ({units} requests, including {long_lived} acquires)");
+        Problem::new(Problem::from(refusal).code(), detail).retry_after(Duration::from_secs(1))
+    })
 }
 
 /// Looks up an API key or a licence key, so that an unknown key is rejected before anything is

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use evermind_admission::Pool;
+use evermind_admission::limits::{LIST_RESPONSES, requests};
 use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
@@ -11,13 +13,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use super::policy::Policy;
 use crate::access::{Access, AuditFile};
-use crate::admission::batch_pool::BatchPool;
-use crate::admission::batch_turns::BatchTurns;
+use crate::admission::batch_pool::BatchLimits;
 use crate::admission::browsers::{Browser, Browsers};
-use crate::admission::pages::Pages;
 use crate::admission::rate_limit::{AddressRate, AuditedRate};
 use crate::admission::refusal_log::RefusalLog;
-use crate::admission::shares::Shares;
 use crate::admission::time_shares::TimeShares;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::{Backend, Clock, Events};
@@ -37,10 +36,9 @@ pub(crate) struct AppState<B> {
     pub(crate) address_rate: AddressRate,
     pub(crate) audited_rate: AuditedRate,
     pub(crate) refusal_log: RefusalLog,
-    pub(crate) shares: Arc<Shares>,
-    pub(crate) batch_pool: Arc<BatchPool>,
-    pub(crate) batch_turns: BatchTurns,
-    pub(crate) pages: Arc<Pages>,
+    pub(crate) requests: Pool,
+    pub(crate) batches: BatchLimits,
+    pub(crate) list_responses: Pool,
     pub(crate) time_shares: TimeShares,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
@@ -80,7 +78,8 @@ impl StopSignal {
 
 impl<B: Backend> AppState<B> {
     pub(crate) fn new(backend: B, limits: Limits, access: Access) -> Self {
-        let (events, clock) = (backend.events(), backend.clone());
+        let events = backend.events();
+        let clock = backend.clone();
         let wall_ms = move || clock.now_ms(Clock::Wall);
         let node = backend.clone();
         let is_logged_out = move |Browser { group, login }| {
@@ -117,10 +116,9 @@ impl<B: Backend> AppState<B> {
             address_rate: AddressRate::new(limits.address_requests_per_second),
             audited_rate: AuditedRate::new(limits.address_requests_per_second),
             refusal_log: RefusalLog::default(),
-            shares: Arc::new(Shares::new(limits.connections_max)),
-            batch_pool: Arc::default(),
-            batch_turns: BatchTurns::default(),
-            pages: Arc::default(),
+            requests: Pool::new(requests(limits.connections_max)),
+            batches: BatchLimits::new(),
+            list_responses: Pool::new(LIST_RESPONSES),
             time_shares: TimeShares::new(),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),

@@ -82,7 +82,7 @@ pub(crate) async fn decide<B: Backend>(
     let operations = match &bytes {
         Ok(bytes) => {
             let cost = bytes.len() / SPLIT_BYTES_PER_OPERATION;
-            state.batch_turns.take(&key.identity, cost).await?;
+            state.batches.start(&key.identity, cost).await?;
             request::split(bytes)
         }
         Err(problem) => Err(problem.clone()),
@@ -91,7 +91,7 @@ pub(crate) async fn decide<B: Backend>(
         check_rate(&state, key, Purpose::Read)?;
         Err(problem)
     })?;
-    (state.batch_turns.take(&key.identity, operations.len())).await?;
+    state.batches.start(&key.identity, operations.len()).await?;
     mutant!(BatchResultsReversed: operations.reverse());
 
     // 3. Apply the rate limit to each operation, valid or not. If it refuses them all, one error
@@ -114,18 +114,21 @@ pub(crate) async fn decide<B: Backend>(
 
     // 4. Reserve memory for the response, while the batch can still fail as a whole. A key that
     //    cannot hold locks must not displace extends or releases.
-    let mut reservation = state.batch_pool.reservation(&key.identity);
-    let may_hold =
-        (key.terms.as_ref()).is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
-    let added = reservation.add_response(operations.len(), may_hold);
-    added.inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
+    let may_hold = key
+        .terms
+        .as_ref()
+        .is_none_or(|terms| terms.permissions.allow(Permission::Acquire));
+    let permits = state
+        .batches
+        .reserve(&key.identity, operations.len(), may_hold)
+        .inspect_err(|problem| state.refusal_log.note(key.licence, problem))?;
 
     // 5. Start the operations in order, and encode their results in order. Only a valid operation
     //    counts as in progress.
-    let reservation = Mutex::new(reservation);
+    let permits = Mutex::new(permits);
     let reserve = |purpose| {
         let purpose = if may_hold { purpose } else { Purpose::Acquire };
-        let added = reservation.lock().add(purpose);
+        let added = permits.lock().add(purpose);
         added.inspect_err(|problem| state.refusal_log.note(key.licence, problem))
     };
     let request_id = head.extensions.get::<RequestId>();
@@ -152,11 +155,13 @@ pub(crate) async fn decide<B: Backend>(
         }
     }
     drop(running);
-    Ok(results.respond(reservation.into_inner()))
+    Ok(results.respond(permits.into_inner()))
 }
 
 fn check_rate<B>(state: &AppState<B>, key: &FoundKey, purpose: Purpose) -> Result<(), Problem> {
-    (state.policy.check_rate(key.licence, purpose))
+    state
+        .policy
+        .check_rate(key.licence, purpose)
         .inspect_err(|problem| state.refusal_log.note(key.licence, problem))
 }
 
@@ -169,7 +174,8 @@ async fn run<B: Backend>(
     reserve: &(impl Fn(Purpose) -> Result<(), Problem> + Sync),
 ) -> Result<Success<B::Pending>, Problem> {
     let operation = operation?;
-    let (body, headers) = (operation.body.as_bytes(), Ok(operation.retry_headers()));
+    let body = operation.body.as_bytes();
+    let headers = Ok(operation.retry_headers());
     let result = match operation.op {
         BatchOp::Acquire => {
             let (wanted, idempotency) = read::acquire(state, body, headers)?;

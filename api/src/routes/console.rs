@@ -147,10 +147,10 @@ async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> Resu
     let Some(browser) = state.browsers.login_of(headers) else {
         return Ok(());
     };
-    // A lane for each group, so that a flood of logouts delays only that group.
-    let lane = IdentityId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
+    // Each group counts as a tenant, so that a flood of logouts delays only that group.
+    let tenant = IdentityId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
     let action = Action::LogOut(browser.group, browser.login);
-    match state.backend.decide_for(&lane, action).await {
+    match state.backend.decide_for(&tenant, action).await {
         Err(NodeError::NotUpgraded) => state.browsers.log_out_locally(browser),
         decided => {
             if decided.is_err() {

@@ -11,6 +11,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use bytes::Bytes;
+use evermind_admission::limits::SUBSCRIBERS;
 use evermind_lock::command::KeyHash;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockEvent;
@@ -18,10 +19,7 @@ use evermind_lock::names::IdentityId;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{Code, EventType, EventsPage};
 use evermind_raft::api::Consistency;
-use evermind_raft::node::{
-    EventBatch, EventFilter, EventPosition, EventsLost, SUBSCRIBERS_MAX,
-    SUBSCRIBERS_PER_IDENTITY_MAX, Subscription,
-};
+use evermind_raft::node::{EventBatch, EventFilter, EventPosition, EventsLost, Subscription};
 use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
@@ -175,7 +173,7 @@ async fn answer<B: Backend>(
     let mut after = after.map(|after| after.position);
     let mut locks = None;
     if let (true, Some(identity)) = (query.snapshot, &identity) {
-        let reservation = state.pages.reserve(identity)?;
+        let permit = state.list_responses.take(identity)?;
         // An exact match sorts before all longer keys with this prefix.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
         let snapshot = (state.backend).list(
@@ -195,7 +193,7 @@ async fn answer<B: Backend>(
             }));
         }
         (page.locks).retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
-        (locks, after) = (Some(Snapshot::new(page.locks, reservation)), Some(position));
+        (locks, after) = (Some(Snapshot::new(page.locks, permit)), Some(position));
     }
     let filter = EventFilter {
         identity: identity.clone(),
@@ -250,12 +248,7 @@ fn problem(lost: EventsLost, cluster: &[u8; 16]) -> Problem {
                 ..Facts::default()
             })
         }
-        EventsLost::TooMany => {
-            let detail = format!(
-                "this node serves at most {SUBSCRIBERS_PER_IDENTITY_MAX} subscribers per identity, and fewer as it nears {SUBSCRIBERS_MAX} in total: use another node"
-            );
-            Problem::new(Code::LimitReached, detail)
-        }
+        EventsLost::TooMany => SUBSCRIBERS.refusal.into(),
     }
 }
 

@@ -77,7 +77,7 @@ async fn answer<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let (history, cluster) = (&state.events.history, &state.events.cluster_id);
     let payer = caller.map(|_| identity);
-    let reservation = state.pages.reserve_for(payer)?;
+    let permit = state.list_responses.take(payer)?;
     // After a linearizable read, this node has also applied the entries of any other node's cursor.
     let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
     respond::read_table(state, Consistency::Linearizable, check).await??;
@@ -93,5 +93,5 @@ async fn answer<B: Backend>(
     };
     let encode = || json_bytes(&history_page(&page, cluster, now_ms()));
     let bytes = state.time_shares.run(payer, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }

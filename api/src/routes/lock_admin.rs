@@ -89,7 +89,7 @@ pub(crate) async fn locks<B: Backend>(
             consistency,
         } => (prefix, after, limit, consistency),
     };
-    let reservation = state.pages.reserve_for(None)?;
+    let permit = state.list_responses.take(None)?;
     let size = PageSize::listing(limit);
     let read = state
         .backend
@@ -97,7 +97,7 @@ pub(crate) async fn locks<B: Backend>(
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let encode = || json_bytes(&locks_page(&page, ""));
     let bytes = state.time_shares.run(None, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// List the waiters of a lock
@@ -121,7 +121,7 @@ pub(crate) async fn waiters<B: Backend>(
         prefix = prefix_of(&admitted.caller);
     }
     let payer = who.key().map(|_| &resource.identity);
-    let reservation = state.pages.reserve_for(payer)?;
+    let permit = state.list_responses.take(payer)?;
     let WaitersQuery {
         after,
         limit,
@@ -135,7 +135,7 @@ pub(crate) async fn waiters<B: Backend>(
     let page = respond::read_table(&state, consistency, read).await??;
     let encode = || json_bytes(&waiters_page(&page, prefix));
     let bytes = state.time_shares.run(payer, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Force the release of a lock

@@ -81,7 +81,7 @@ async fn one<B: Backend>(
         state.time_shares.run(Some(&caller.identity), encode).await
     };
     if bytes.len() > SMALL_BYTES_MAX {
-        bytes = state.pages.reserve(&caller.identity)?.hold(bytes);
+        bytes = state.list_responses.take(&caller.identity)?.hold(bytes);
     }
     Ok(ok(Body::from(bytes)))
 }
@@ -141,7 +141,7 @@ pub(crate) async fn locks<B: Backend>(
         } => (prefix, after, limit, consistency),
     };
     check_terms(caller, Permission::Read, &prefix)?;
-    let reservation = state.pages.reserve(&caller.identity)?;
+    let permit = state.list_responses.take(&caller.identity)?;
     let size = PageSize::listing(limit);
     let read = (state.backend).list(consistency, &caller.identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
@@ -149,7 +149,7 @@ pub(crate) async fn locks<B: Backend>(
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&locks_page(&page, prefix_of(caller)));
     let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Read the cluster status

@@ -49,7 +49,7 @@ pub(crate) async fn list<B: Backend>(
         return Err(Problem::invalid(detail));
     }
     check_terms(caller, Permission::Read, ALL_LOCKS)?;
-    let reservation = state.pages.reserve(&caller.identity)?;
+    let permit = state.list_responses.take(&caller.identity)?;
     let identity = Some(&caller.identity);
     let read = |table: &LockTable| {
         let checked = table.check_key(caller.id);
@@ -58,7 +58,7 @@ pub(crate) async fn list<B: Backend>(
     let page = respond::read_table(&state, query.consistency, read).await??;
     let encode = || json_bytes(&session::page(&page, false));
     let bytes = state.time_shares.run(identity, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// List the open sessions of every identity
@@ -76,14 +76,14 @@ pub(crate) async fn list_all<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Query(query): Query<SessionsQuery>,
 ) -> Result<Response<Body>, Problem> {
-    let reservation = state.pages.reserve_for(None)?;
+    let permit = state.list_responses.take(None)?;
     let identity = query.identity.as_ref();
     let after = query.after.as_ref();
     let read = |table: &LockTable| table.list_sessions(identity, after, query.limit);
     let page = respond::read_table(&state, query.consistency, read).await?;
     let encode = || json_bytes(&session::page(&page, true));
     let bytes = state.time_shares.run(None, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Close a session by its name

@@ -370,7 +370,7 @@ async fn an_unread_long_poll_counts_as_a_subscriber() {
         app.call(request, [127, 0, 0, 1].into()).await
     };
     let mut unread = Vec::new();
-    for _ in 0..evermind_raft::node::SUBSCRIBERS_PER_IDENTITY_MAX {
+    for _ in 0..256 {
         unread.push(poll().await);
     }
     assert_eq!(poll().await.status(), 429);

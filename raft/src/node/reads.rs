@@ -1,5 +1,4 @@
 //! The read path: linearizable reads and listings.
 
-pub(super) mod listings;
 pub(super) mod read_barrier;
 pub(super) mod read_index;

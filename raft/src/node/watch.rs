@@ -8,13 +8,13 @@ mod ring;
 mod subscribers;
 mod subscription;
 
+use evermind_admission::{Pool, limits};
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use parking_lot::Mutex;
 
 pub use self::ring::EventPosition;
 use self::ring::Ring;
 use self::subscribers::Subscribers;
-pub use self::subscribers::{SUBSCRIBERS_MAX, SUBSCRIBERS_PER_IDENTITY_MAX};
 pub use self::subscription::{EventBatch, EventFilter, EventsLost, Subscription};
 
 /// The recent lock events of one node, and their subscribers.
@@ -30,6 +30,7 @@ struct State {
     /// Index of the last entry whose events were appended.
     upto: u64,
     subscribers: Subscribers,
+    subscriber_pool: Pool,
 }
 
 impl LockEventLog {
@@ -40,6 +41,7 @@ impl LockEventLog {
             optional: Ring::new(upto),
             upto,
             subscribers: Subscribers::default(),
+            subscriber_pool: Pool::new(limits::SUBSCRIBERS),
         }))
     }
 

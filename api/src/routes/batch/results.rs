@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use evermind_admission::Permit;
 use evermind_lock::key_set::KeySet;
 use evermind_lock::mutant;
 use evermind_protocol::{BatchOp, BatchResult, Code, Extended, Released, STATUS_QUEUED, Session};
@@ -13,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::admission::batch_pool::Reservation;
+use crate::admission::batch_pool::BatchPermits;
 use crate::backend::{Backend, PendingAcquire};
 use crate::contract::encode::ok;
 use crate::contract::problem::{KeyRefused, LockOperation, Problem};
@@ -138,15 +139,16 @@ impl<'a, B: Backend> Results<'a, B> {
         result.status
     }
 
-    /// Builds the response. The operations stay in `reservation` until the response is written, and
+    /// Builds the response. The operations keep `permits` until the response is written, and
     /// queued acquires until they leave their queues.
-    pub(super) fn respond(mut self, mut reservation: Reservation) -> Response<Body> {
+    pub(super) fn respond(mut self, mut permits: BatchPermits) -> Response<Body> {
         self.ops.clear();
         self.text.push(b']');
-        let (granted, queued) = (take(&mut self.granted), take(&mut self.queued));
+        let granted = take(&mut self.granted);
+        let queued = take(&mut self.queued);
         let queued = (!queued.is_empty()).then(|| {
-            let reservation = reservation.split_off_acquires(queued.len());
-            let kept = (queued, reservation, self.state.queued_batches.subscribe());
+            let permit = permits.acquires.split(queued.len());
+            let kept = (queued, permit, self.state.queued_batches.subscribe());
             keep_queued(Arc::clone(self.state), kept)
         });
         let delivered = move || {
@@ -156,7 +158,7 @@ impl<'a, B: Backend> Results<'a, B> {
                 tokio::spawn(queued);
             }
         };
-        let bytes = reservation.hold(take(&mut self.text));
+        let bytes = permits.hold(take(&mut self.text));
         let mut response = ok(Body::new(DeliveryBody::new(bytes, delivered)));
         let extensions = response.extensions_mut();
         extensions.insert(BatchOutcomes(take(&mut self.outcomes)));
@@ -171,7 +173,9 @@ impl<B: Backend> Drop for Results<'_, B> {
     fn drop(&mut self) {
         for op in &self.ops {
             let (_, label) = classify(*op);
-            (self.state.http_metrics).count(label, Outcome::Disconnected, Duration::ZERO);
+            self.state
+                .http_metrics
+                .count(label, Outcome::Disconnected, Duration::ZERO);
         }
     }
 }
@@ -180,7 +184,7 @@ impl<B: Backend> Drop for Results<'_, B> {
 /// receiver delays the shutdown until then: the node must still be able to release their grants.
 async fn keep_queued<B: Backend>(
     state: Arc<AppState<B>>,
-    kept: (Vec<B::Pending>, Reservation, watch::Receiver<()>),
+    kept: (Vec<B::Pending>, Permit, watch::Receiver<()>),
 ) {
     let _ = timeout(QUEUED_KEPT, state.waits_end.wait()).await;
     drop(kept);

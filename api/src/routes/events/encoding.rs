@@ -1,11 +1,11 @@
 //! Encodes the events and the initial snapshot of a stream.
 
+use evermind_admission::Permit;
 use evermind_lock::names::Key;
 use evermind_lock::view::{GrantView, LockView};
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue};
 
-use crate::admission::pages::Page;
 use crate::contract::encode::json_bytes;
 use crate::contract::events::{self, EventReply};
 
@@ -59,11 +59,11 @@ impl Format {
 
 pub(super) struct Snapshot {
     holders: Box<dyn Iterator<Item = (Key, GrantView)> + Send + Sync>,
-    _reservation: Page,
+    _permit: Permit,
 }
 
 impl Snapshot {
-    pub(super) fn new(locks: Vec<LockView>, reservation: Page) -> Self {
+    pub(super) fn new(locks: Vec<LockView>, permit: Permit) -> Self {
         // Skip locks in a lock delay: their `expired` event has already been emitted.
         let held = locks.into_iter().filter(|lock| lock.holders > 0);
         let holders = held.flat_map(|LockView { key, grants, .. }| {
@@ -71,7 +71,7 @@ impl Snapshot {
         });
         Self {
             holders: Box::new(holders),
-            _reservation: reservation,
+            _permit: permit,
         }
     }
 

@@ -53,7 +53,7 @@ pub(crate) async fn blockers<B: Backend>(
         prefix = prefix_of(&admitted.caller);
     }
     let payer = who.key().map(|_| &resource.identity);
-    let reservation = state.pages.reserve_for(payer)?;
+    let permit = state.list_responses.take(payer)?;
     catch_up(&state, query.consistency).await?;
     let found = search(&state, payer, |table| table.blockers(&resource, prefix)).await;
     who.key().map_or(Ok(()), |key| check_key(&state, key))?;
@@ -68,7 +68,7 @@ pub(crate) async fn blockers<B: Backend>(
         })
     };
     let bytes = state.time_shares.run(payer, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Find out why the waiters of any identity's lock wait
@@ -109,13 +109,13 @@ pub(crate) async fn list<B: Backend>(
     let caller = &admitted.caller;
     let (identity, prefix) = (&caller.identity, prefix_of(caller));
     check_terms(caller, Permission::Read, prefix)?;
-    let reservation = state.pages.reserve(identity)?;
+    let permit = state.list_responses.take(identity)?;
     catch_up(&state, consistency).await?;
     let found = search(&state, Some(identity), |t| t.deadlocks(identity, prefix)).await;
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&page(&[(None, found)], None));
     let bytes = state.time_shares.run(Some(identity), encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// List the deadlocks of every identity
@@ -137,7 +137,7 @@ pub(crate) async fn list_all<B: Backend>(
     if query.identity.is_some() && query.after.is_some() {
         return Err(Problem::invalid("`identity` does not allow `cursor`"));
     }
-    let reservation = state.pages.reserve_for(None)?;
+    let permit = state.list_responses.take(None)?;
     catch_up(&state, query.consistency).await?;
     let following = |after: Option<&_>| state.find_local(|t| t.next_identity_with_waits(after));
     let mut next = (query.identity.clone()).or_else(|| following(query.after.as_ref()));
@@ -153,7 +153,7 @@ pub(crate) async fn list_all<B: Backend>(
     }
     let encode = || json_bytes(&page(&all, cursor));
     let bytes = state.time_shares.run(None, encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Waits until this node's table has the requested consistency.

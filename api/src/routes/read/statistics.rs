@@ -44,11 +44,11 @@ pub(crate) async fn keys<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    let reservation = state.pages.reserve(identity)?;
+    let permit = state.list_responses.take(identity)?;
     let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
     let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
     let bytes = state.time_shares.run(Some(identity), encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Get advice on lock settings
@@ -71,7 +71,7 @@ pub(crate) async fn optimize<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &prefix)?;
-    let reservation = state.pages.reserve(identity)?;
+    let permit = state.list_responses.take(identity)?;
     let (since_ms, locks) = summaries(&state, identity, &prefix).await;
     let encode = || {
         let locks = advised_statistics(since_ms, &locks, goal);
@@ -84,7 +84,7 @@ pub(crate) async fn optimize<B: Backend>(
         json_bytes(&retry_costs_reply(since, &costs, locks))
     };
     let bytes = state.time_shares.run(Some(identity), encode).await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }
 
 /// Returns the period that the statistics cover, in ms, and the summaries of the locks whose keys
@@ -127,7 +127,7 @@ pub(crate) async fn arrivals<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     check_terms(&admitted.caller, Permission::Read, key.as_str())?;
     let identity = admitted.caller.identity.clone();
-    let reservation = state.pages.reserve(&identity)?;
+    let permit = state.list_responses.take(&identity)?;
     let resource = Resource { identity, key };
     let encode = || {
         json_bytes(&arrivals_reply(
@@ -138,5 +138,5 @@ pub(crate) async fn arrivals<B: Backend>(
         .time_shares
         .run(Some(&resource.identity), encode)
         .await;
-    Ok(ok(Body::from(reservation.hold(bytes))))
+    Ok(ok(Body::from(permit.hold(bytes))))
 }

@@ -141,7 +141,7 @@ pub struct Timing {
     /// Multiplier (at least 1) for the limits on the operations that one identity may have in
     /// progress on a node. If commits are slow, higher limits are needed to reach the same
     /// throughput.
-    pub lane_scale: usize,
+    pub write_limit_scale: usize,
     /// Delay before a single-node cluster bootstraps. If this node belonged to a cluster and lost
     /// its disk, its former peers can connect during the delay, which prevents the bootstrap.
     pub listen_alone: Duration,
@@ -161,7 +161,7 @@ impl Timing {
         lost: Duration::from_secs(30),
         silence: Duration::from_millis(1_500),
         dead: Duration::from_millis(1_600),
-        lane_scale: 1,
+        write_limit_scale: 1,
         listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::LAN,
     };
@@ -177,7 +177,7 @@ impl Timing {
         lost: Duration::from_secs(30),
         silence: Duration::from_secs(5),
         dead: Duration::from_millis(5_500),
-        lane_scale: 8,
+        write_limit_scale: 8,
         listen_alone: Duration::from_millis(1_500),
         peers: &PeerConfig::WAN,
     };

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use evermind_admission::limits::QUEUED_LISTINGS;
+use evermind_admission::{Pool, RoundRobin};
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
@@ -33,7 +35,7 @@ use crate::node::shared::shutdown::{BackgroundTasks, Resources, SharedCheckpoint
 use crate::node::state::NodeState;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::proposer;
-use crate::node::writes::write_limits::Lanes;
+use crate::node::writes::write_limits::WriteLimits;
 use crate::node::writes::writer::ProposerQueue;
 use crate::node::{Inner, Node, tasks};
 use crate::peer::{self, AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
@@ -153,7 +155,7 @@ impl Node {
         Ok(Node {
             inner: Arc::new(Inner {
                 keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
-                lanes: Lanes::new(timing.lane_scale),
+                write_limits: WriteLimits::new(timing.write_limit_scale),
                 state,
                 raft,
                 peers,
@@ -162,7 +164,8 @@ impl Node {
                 is_caught_up,
                 timing: timing.profile,
                 executor: Arc::clone(&environment.executor),
-                listings: Arc::default(),
+                queued_listings: Pool::new(QUEUED_LISTINGS),
+                listings: RoundRobin::default(),
                 resources: Resources {
                     server: Mutex::new(server),
                     background,

@@ -8,17 +8,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::ring::EventPosition;
-use crate::shares::{RESERVED_SLOTS, has_room};
-
-/// The number of lock event subscribers that identities share on one node. Beyond it, the node has
-/// [`RESERVED_SLOTS`] for identities without a subscriber, and a separate pool for operators.
-pub const SUBSCRIBERS_MAX: usize = 1_024;
-/// Maximum number of lock event subscribers for one identity (tenant) on one node. In addition, an
-/// identity cannot add a subscriber once it uses as many subscriber slots as the node has free.
-/// This leaves slots for other identities.
-pub const SUBSCRIBERS_PER_IDENTITY_MAX: usize = SUBSCRIBERS_MAX / 4;
-/// Maximum number of event subscribers on one node that use the admin token.
-const OPERATORS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Signal {
@@ -58,17 +47,14 @@ impl Signal {
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
     next: u64,
-    /// The subscribers that watch the locks of all identities (operators with the admin token).
+    /// The subscribers that watch the locks of all tenants (operators with the admin token).
     all: Signals,
     pub(super) of_identity: HashMap<IdentityId, ByPrefix>,
-    /// The total number of subscribers that watch a single identity. They are stored in the
-    /// `of_identity` field.
-    with_key_count: usize,
 }
 
 type Signals = HashMap<u64, Arc<Signal>>;
 
-/// One identity's subscribers, grouped by prefix length and then by prefix. An event costs one
+/// One tenant's subscribers, grouped by prefix length and then by prefix. An event costs one
 /// lookup per length in use.
 #[derive(Debug, Default)]
 pub(super) struct ByPrefix(BTreeMap<usize, BTreeMap<Box<str>, Signals>>);
@@ -77,23 +63,9 @@ impl ByPrefix {
     fn signals(&self) -> impl Iterator<Item = &Signals> {
         self.0.values().flat_map(BTreeMap::values)
     }
-
-    fn len(&self) -> usize {
-        self.signals().map(HashMap::len).sum()
-    }
 }
 
 impl Subscribers {
-    /// Returns `true` if `identity` (`None` for operators) is below its subscriber limits.
-    pub(super) fn has_capacity(&self, identity: Option<&IdentityId>) -> bool {
-        let Some(identity) = identity else {
-            return self.all.len() < OPERATORS_MAX;
-        };
-        let own = self.of_identity.get(identity).map_or(0, ByPrefix::len);
-        own < SUBSCRIBERS_PER_IDENTITY_MAX
-            && has_room(own, self.with_key_count, SUBSCRIBERS_MAX, RESERVED_SLOTS)
-    }
-
     pub(super) fn add(
         &mut self,
         identity: Option<&IdentityId>,
@@ -101,17 +73,14 @@ impl Subscribers {
         has_optional: bool,
     ) -> (u64, Arc<Signal>) {
         self.next += 1;
-        let (number, signal) = (
-            self.next,
-            Arc::new(Signal {
-                has_optional,
-                ..Signal::default()
-            }),
-        );
+        let number = self.next;
+        let signal = Arc::new(Signal {
+            has_optional,
+            ..Signal::default()
+        });
         let signals = match identity {
             None => &mut self.all,
             Some(identity) => {
-                self.with_key_count += 1;
                 let by_prefix = self.of_identity.entry(identity.clone()).or_default();
                 let prefixes = by_prefix.0.entry(prefix.len()).or_default();
                 prefixes.entry(prefix.into()).or_default()
@@ -135,7 +104,7 @@ impl Subscribers {
         let Some(signals) = prefixes.get_mut(prefix) else {
             return;
         };
-        self.with_key_count -= usize::from(signals.remove(&number).is_some());
+        signals.remove(&number);
         if signals.is_empty() {
             prefixes.remove(prefix);
         }

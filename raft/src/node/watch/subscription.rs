@@ -3,6 +3,7 @@
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
+use evermind_admission::Permit;
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::IdentityId;
 
@@ -32,7 +33,8 @@ pub struct EventFilter {
 
 impl EventFilter {
     fn has(&self, event: &LockEvent) -> bool {
-        let (identity, key) = (&event.resource.identity, event.resource.key.as_str());
+        let identity = &event.resource.identity;
+        let key = event.resource.key.as_str();
         self.identity.as_ref().is_none_or(|own| own == identity)
             && key.starts_with(&self.prefix)
             && (!self.is_exact || key.len() == self.prefix.len())
@@ -72,6 +74,7 @@ pub struct Subscription {
     number: u64,
     signal: Arc<Signal>,
     position: EventPosition,
+    _permit: Permit,
 }
 
 impl Subscription {
@@ -87,9 +90,9 @@ impl Subscription {
         after: Option<EventPosition>,
     ) -> Result<Self, EventsLost> {
         let mut state = log.0.lock();
-        if !state.subscribers.has_capacity(filter.identity.as_ref()) {
+        let Ok(permit) = state.subscriber_pool.take(filter.identity.as_ref()) else {
             return Err(EventsLost::TooMany);
-        }
+        };
         let position = after.unwrap_or(EventPosition::after_entry(state.upto));
         state.check(&filter, position)?;
         evermind_lock::mutant!(CursorSkipsEntry: let position = EventPosition::after_entry(position.log_index));
@@ -107,6 +110,7 @@ impl Subscription {
             number,
             signal,
             position,
+            _permit: permit,
         })
     }
 

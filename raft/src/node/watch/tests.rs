@@ -5,10 +5,7 @@ use evermind_lock::names::{IdentityId, Key, Resource};
 use futures_util::FutureExt as _;
 
 use super::ring::LOCK_EVENTS_MAX;
-use super::{
-    EventFilter, EventPosition, EventsLost, LockEventLog, SUBSCRIBERS_PER_IDENTITY_MAX,
-    Subscription,
-};
+use super::{EventFilter, EventPosition, EventsLost, LockEventLog, Subscription};
 
 fn event(identity: &str, key: &str, token: u64) -> LockEvent {
     LockEvent {
@@ -144,7 +141,7 @@ fn a_hundred_greedy_identities_leave_subscribers_to_a_newcomer_and_to_operators(
     while let Ok(subscription) = Subscription::new(&log, of("greedy", ""), None) {
         kept.push(subscription);
     }
-    assert_eq!(kept.len(), SUBSCRIBERS_PER_IDENTITY_MAX);
+    assert_eq!(kept.len(), 256);
     for number in 0..100 {
         let subscribe = || Subscription::new(&log, of(&number.to_string(), ""), None).ok();
         kept.extend(std::iter::from_fn(subscribe));

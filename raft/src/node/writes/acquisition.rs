@@ -17,7 +17,7 @@ use openraft::base::BoxFuture;
 
 use self::resumption::{Resumable, SEND_IDEMPOTENT_WITHIN, hides_unknown};
 use super::operations::Answer;
-use super::write_limits::{Gate, Permit};
+use super::write_limits::{Admitted, ConcurrencyLimit};
 use super::writer::{Submitted, Writer};
 use crate::api::NodeError;
 
@@ -29,7 +29,7 @@ const DETAILED: u8 = 2;
 pub struct Acquisition {
     writer: Arc<Writer>,
     /// The tenant's concurrency limit, which also applies to cancelling the acquire.
-    gate: Gate,
+    limit: ConcurrencyLimit,
     stage: Stage,
     resource: Resource,
     holder: Holder,
@@ -42,7 +42,7 @@ enum Stage {
     /// The request was refused before it was submitted.
     Refused(NodeError),
     /// The tenant is at its limit of acquires in progress. The future waits for capacity.
-    Admitting(BoxFuture<'static, Result<(Acquire, Permit), NodeError>>),
+    Admitting(BoxFuture<'static, Result<(Acquire, Admitted), NodeError>>),
     Open {
         operation: Submitted,
         /// If the acquire was requeued, the result with which its previous attempt ended.
@@ -54,14 +54,14 @@ enum Stage {
 }
 
 impl Acquisition {
-    /// Submits an acquire as soon as the tenant's concurrency limit (`gate`) allows. If the cluster
+    /// Submits an acquire as soon as the tenant's concurrency limit allows. If the cluster
     /// version is below 2, the acquire's description is discarded, and an acquire with lock options
     /// is refused.
     pub(crate) fn start(
         writer: &Arc<Writer>,
         mut acquire: Acquire,
         resource: Resource,
-        gate: Gate,
+        limit: ConcurrencyLimit,
     ) -> Self {
         let mut refusal = None;
         if !acquire.claim.is_plain() {
@@ -75,7 +75,7 @@ impl Acquisition {
         let since = writer.clock.since_boot();
         let mut acquisition = Self {
             writer: Arc::clone(writer),
-            gate,
+            limit,
             stage: Stage::Ended,
             reports_queued: false,
             resource,
@@ -87,19 +87,19 @@ impl Acquisition {
         };
         acquisition.stage = if let Some(error) = refusal {
             Stage::Refused(error)
-        } else if let Some(permit) = acquisition.gate.try_enter() {
-            acquisition.submit(acquire, permit)
+        } else if let Some(admitted) = acquisition.limit.try_enter() {
+            acquisition.submit(acquire, admitted)
         } else {
             let writer = Arc::clone(writer);
-            let gate = acquisition.gate.clone();
-            Stage::Admitting(Box::pin(
-                async move { Ok((acquire, writer.admit(gate).await?)) },
-            ))
+            let limit = acquisition.limit.clone();
+            Stage::Admitting(Box::pin(async move {
+                Ok((acquire, writer.admit(limit).await?))
+            }))
         };
         acquisition
     }
 
-    fn submit(&self, acquire: Acquire, permit: Permit) -> Stage {
+    fn submit(&self, acquire: Acquire, admitted: Admitted) -> Stage {
         let window = Duration::from_millis(acquire.window_ms);
         let is_idempotent = acquire.idempotency.is_some();
         let send_within = is_idempotent.then_some(SEND_IDEMPOTENT_WITHIN);
@@ -107,7 +107,7 @@ impl Acquisition {
         let attachment = |id| Some(self.attachment(id));
         match self
             .writer
-            .submit(action, permit, window, send_within, attachment)
+            .submit(action, admitted, window, send_within, attachment)
         {
             Ok(operation) => Stage::Open {
                 operation,
@@ -138,7 +138,7 @@ impl Acquisition {
         let action = Action::Resume(resume);
         let attachment = |id| Some(self.attachment(id));
         self.writer
-            .submit(action, Permit::default(), rest, send_within, attachment)
+            .submit(action, Admitted::default(), rest, send_within, attachment)
             .ok()
     }
 
@@ -161,7 +161,7 @@ impl Acquisition {
                 Stage::Admitting(admitting) => {
                     let admitted = admitting.await;
                     self.stage = match admitted {
-                        Ok((acquire, permit)) => self.submit(acquire, permit),
+                        Ok((acquire, admitted)) => self.submit(acquire, admitted),
                         Err(error) => Stage::Refused(error),
                     };
                     continue;
@@ -180,7 +180,7 @@ impl Acquisition {
                     return Ok(DetailedDecision { log_index, outcome, details: None });
                 }
             };
-            let left_queue = answer.is_none() && writer.cancel_acquire(id, &self.gate);
+            let left_queue = answer.is_none() && writer.cancel_acquire(id, &self.limit);
             let answer = answer.unwrap_or_else(|| operation.close(NodeError::Unknown));
             let had_no_effect = match &answer {
                 Err(NodeError::Unknown) => left_queue,
@@ -228,7 +228,7 @@ impl Drop for Acquisition {
         let id = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Refused(_) | Stage::Admitting(_) | Stage::Ended => return,
             Stage::Open { mut operation, .. } => {
-                self.writer.cancel_acquire(operation.id, &self.gate);
+                self.writer.cancel_acquire(operation.id, &self.limit);
                 let answer = operation.close(NodeError::Unknown);
                 if !answer.is_ok_and(|decision| matches!(decision.outcome, Outcome::Granted(_))) {
                     return;
@@ -239,6 +239,6 @@ impl Drop for Acquisition {
         };
         // The lock was granted, and its client disconnected before it could read that. Without this
         // the lock would stay held until its lease expires.
-        self.writer.abandon(self.attachment(id), &self.gate);
+        self.writer.abandon(self.attachment(id), &self.limit);
     }
 }

@@ -6,25 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use evermind_admission::{Permit, Pool, limits};
 use evermind_lock::command::{Action, KeyId, SessionId};
 use evermind_lock::limits::KEEP_ALIVES_PER_ENTRY_MAX;
+use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Decision, Outcome};
-use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::write_limits::Permit;
 use super::writer::Writer;
 use crate::api::NodeError;
-use crate::shares::{RESERVED_SLOTS, has_room};
 
 /// Minimum interval between two batches of session keep-alives.
 const BATCH_EVERY: Duration = Duration::from_millis(25);
-
-/// The number of queued keep-alives that tenants share.
-const SHARED_MAX: usize = 16 * KEEP_ALIVES_PER_ENTRY_MAX;
-/// Maximum number of queued keep-alives, including the reserve for tenants that have none.
-const QUEUED_MAX: usize = SHARED_MAX + RESERVED_SLOTS;
 
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
@@ -34,13 +28,15 @@ type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 
 /// The queue of the keep-alive batching task. Dropping it stops the task.
 pub(crate) struct KeepAlives {
-    queue: mpsc::Sender<Request>,
+    /// Bounded by `pool`: each request comes with one of its permits.
+    queue: mpsc::UnboundedSender<(Request, Permit)>,
+    pool: Pool,
     is_busy: Arc<AtomicBool>,
 }
 
 impl KeepAlives {
     pub(crate) fn start(writer: Arc<Writer>) -> Self {
-        let (queue, mut requests) = mpsc::channel(QUEUED_MAX);
+        let (queue, mut requests) = mpsc::unbounded_channel();
         let is_busy = Arc::new(AtomicBool::new(false));
         let busy = Arc::clone(&is_busy);
         tokio::spawn(async move {
@@ -51,33 +47,36 @@ impl KeepAlives {
                 > 0
             {
                 busy.store(batch.len() >= BUSY_BATCH, Ordering::Relaxed);
+                let dequeued = batch.drain(..).map(|(request, _queued)| request);
                 // A lost batch must not delay the next one. Each finishes within 10 s.
-                tokio::spawn(decide(Arc::clone(&writer), std::mem::take(&mut batch)));
+                tokio::spawn(decide(Arc::clone(&writer), dequeued.collect()));
                 sleep(BATCH_EVERY).await;
             }
         });
-        Self { queue, is_busy }
+        Self {
+            queue,
+            pool: Pool::new(limits::QUEUED_KEEP_ALIVES),
+            is_busy,
+        }
     }
 
     /// Adds a session keep-alive to the next batch, and returns the result for that session. Holds
-    /// `permit` until the batch has a result, even if the client disconnects. `own` is the number of
-    /// other keep-alives that the tenant has in progress.
+    /// `permit` until the batch has a result, even if the client disconnects.
     pub(crate) async fn keep(
         &self,
+        tenant: &IdentityId,
         caller: KeyId,
         id: SessionId,
         permit: Permit,
-        own: usize,
     ) -> Answer {
-        let queued = QUEUED_MAX - self.queue.capacity();
-        if !has_room(own, queued, SHARED_MAX, RESERVED_SLOTS) {
+        let Ok(queued) = self.pool.take(tenant) else {
             return Err(NodeError::TooManyOperations);
-        }
+        };
         let (sender, answer) = oneshot::channel();
-        match self.queue.try_send(((caller, id), (sender, permit))) {
+        let request = ((caller, id), (sender, permit));
+        match self.queue.send((request, queued)) {
             Ok(()) => answer.await.unwrap_or(Err(NodeError::Unknown)),
-            Err(TrySendError::Full(_)) => Err(NodeError::TooManyOperations),
-            Err(TrySendError::Closed(_)) => Err(NodeError::Stopping),
+            Err(_) => Err(NodeError::Stopping),
         }
     }
 
@@ -110,35 +109,36 @@ async fn decide(writer: Arc<Writer>, batch: Vec<Request>) {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use evermind_lock::command::{SessionCommand, SessionStep};
-    use evermind_lock::names::IdentityId;
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::node::writes::write_limits::Lanes;
+    use crate::node::writes::write_limits::WriteLimits;
 
     #[test]
     fn a_hundred_greedy_tenants_leave_keep_alives_to_a_newcomer() {
-        let (queue, requests) = mpsc::channel(QUEUED_MAX);
+        let (queue, requests) = mpsc::unbounded_channel();
         let keep_alives = KeepAlives {
             queue,
+            pool: Pool::new(limits::QUEUED_KEEP_ALIVES),
             is_busy: Arc::default(),
         };
-        let (lanes, caller, id) = (Lanes::new(1), KeyId(1), SessionId([1; 16]));
+        let write_limits = WriteLimits::new(1);
+        let caller = KeyId(1);
+        let id = SessionId([1; 16]);
         let step = SessionStep::KeepAlive;
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
         let is_queued = |tenant: usize| {
             let identity = IdentityId::new(&tenant.to_string()).unwrap();
-            let permit = lanes.for_action(&identity, &action).try_enter();
-            permit.is_some_and(|permit| {
-                let own = lanes.other_keep_alives(&permit);
-                let answer = keep_alives.keep(caller, id, permit, own);
+            let admitted = write_limits.for_action(&identity, &action).try_enter();
+            admitted.is_some_and(|admitted| {
+                let answer = keep_alives.keep(&identity, caller, id, admitted.permit);
                 answer.now_or_never().is_none()
             })
         };
         for tenant in 0..100 {
             while is_queued(tenant) {}
         }
-        assert!(requests.len() > SHARED_MAX);
+        assert!(requests.len() > limits::QUEUED_KEEP_ALIVES.capacity.shared.unwrap());
         assert!(is_queued(100));
     }
 }

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use evermind_admission::Permit;
 use evermind_lock::command::{Action, Attachment, Claim, Command, KeyId, NodeId, OpId, Operation};
 use evermind_lock::details::{AcquireDetails, DetailedDecision};
 use evermind_lock::limits::OPEN_OPERATIONS_MAX;
@@ -25,7 +26,6 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::applied::FollowUps;
 
-use super::write_limits::Permit;
 use crate::api::NodeError;
 use crate::node::shared::leader_hint::LeaderHint;
 

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
     use crate::node::membership::admission::NoMembers;
     use crate::node::testing;
-    use crate::node::writes::write_limits::Permit;
+    use crate::node::writes::write_limits::Admitted;
     use crate::peer::{AddressBook, Connect, PeerEndpoint, PeerStream};
 
     /// A network on which no connection comes up.
@@ -276,7 +276,7 @@ mod tests {
         let peers = PeerClient::new(Arc::new(endpoint));
 
         let action = Action::RevokeLicence(LicenceId(1));
-        let submitted = writer.submit(action, Permit::default(), Duration::ZERO, None, |_| None);
+        let submitted = writer.submit(action, Admitted::default(), Duration::ZERO, None, |_| None);
         let sequence = submitted.unwrap().id.sequence;
         let leader = LeaderHint::Remote { leader: 2, term: 1 };
         let now = writer.clock.since_boot();

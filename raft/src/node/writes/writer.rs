@@ -8,6 +8,7 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use evermind_admission::Permit;
 use evermind_lock::command::{Action, Command, NodeId, OpId};
 use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::StateMachineHandle;
@@ -16,7 +17,6 @@ use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::submit::{LEADER_WAIT_MAX, Submitted};
 use super::operations::Operations;
-use super::write_limits::Permit;
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
 use crate::node::shared::leader_hint::LeaderHint;

@@ -8,7 +8,7 @@ use super::*;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::testing;
 use crate::node::writes::operations::FollowUps;
-use crate::node::writes::write_limits::Lanes;
+use crate::node::writes::write_limits::WriteLimits;
 use crate::node::writes::writer::ProposerQueue;
 
 const WINDOW: Duration = Duration::from_mins(2);
@@ -39,8 +39,8 @@ fn resource() -> Resource {
     }
 }
 
-fn gate() -> Gate {
-    Lanes::new(1).for_acquire(&resource().identity, 1)
+fn limit() -> ConcurrencyLimit {
+    WriteLimits::new(1).for_acquire(&resource().identity, 1)
 }
 
 fn queued() -> Decision {
@@ -111,7 +111,7 @@ fn id(sequence: u64) -> OpId {
 /// An acquire whose wait ended as `ended`, and that will resume it.
 fn interrupted(ended: &Result<Decision, NodeError>) -> (Arc<Writer>, ProposerQueue, Acquisition) {
     let (writer, queue) = testing::writer();
-    let acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
+    let acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), limit());
     let mut operations = writer.lock();
     operations.send(1, LEADER, writer.clock.since_boot());
     operations.decided(id(1), &queued(), &mut FollowUps::default());
@@ -149,7 +149,7 @@ async fn a_resumed_wait_that_outlives_its_window_is_refused_and_not_unknown() {
 #[tokio::test(start_paused = true)]
 async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
     let (writer, _queue) = testing::writer();
-    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), limit());
     let decide = |sequence, decision: &Decision| {
         let mut operations = writer.lock();
         operations.send(sequence, LEADER, writer.clock.since_boot());
@@ -173,7 +173,7 @@ async fn a_revoked_api_key_does_not_turn_an_unknown_outcome_into_a_refusal() {
 #[tokio::test(start_paused = true)]
 async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
     let (writer, _queue) = testing::writer();
-    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), limit());
     // No timer has moved, but the record of a repetition on another node may have expired.
     let resumed_at = writer.clock.since_boot() + SEND_IDEMPOTENT_WITHIN;
     let sent = writer.lock().send(1, LEADER, resumed_at);
@@ -187,7 +187,7 @@ async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
     let refusal = async || {
         let mut acquire = resumable(false).acquire;
         acquire.claim.max_hold_ms = Some(5_000);
-        let mut acquisition = Acquisition::start(&writer, acquire, resource(), gate());
+        let mut acquisition = Acquisition::start(&writer, acquire, resource(), limit());
         acquisition.decision().await.unwrap_err()
     };
     assert!(matches!(refusal().await, NodeError::NoLeader { .. }));
@@ -198,7 +198,7 @@ async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
 #[tokio::test(start_paused = true)]
 async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
     let (writer, _queue) = testing::writer();
-    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), gate());
+    let mut acquisition = Acquisition::start(&writer, resumable(true).acquire, resource(), limit());
     acquisition.report_queued();
     let deciding = tokio::spawn(async move { (acquisition.decision().await, acquisition) });
     tokio::task::yield_now().await;
@@ -217,10 +217,11 @@ async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
+async fn the_release_of_an_undelivered_grant_waits_behind_its_tenants_releases() {
     for is_grant_seen in [false, true] {
         let (writer, _queue) = testing::writer();
-        let (gate, acquire) = (gate(), resumable(false).acquire);
+        let limit = limit();
+        let acquire = resumable(false).acquire;
         let outcome = Outcome::Granted(Granted {
             holder: acquire.holder.clone(),
             fencing_token: 1,
@@ -228,7 +229,7 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
             waited_ms: 0,
             attempts: 1,
         });
-        let mut acquisition = Acquisition::start(&writer, acquire, resource(), gate.clone());
+        let mut acquisition = Acquisition::start(&writer, acquire, resource(), limit.clone());
         let log_index = 3;
         let granted = Decision { log_index, outcome };
         writer
@@ -237,11 +238,11 @@ async fn the_release_of_an_undelivered_grant_waits_in_its_tenants_lane() {
         if is_grant_seen {
             acquisition.decision().await.unwrap();
         }
-        let lane = gate.for_cancelling();
-        let permits: Vec<_> = std::iter::from_fn(|| lane.try_enter()).collect();
+        let cancelling = limit.for_cancelling();
+        let permits: Vec<_> = std::iter::from_fn(|| cancelling.try_enter()).collect();
         drop(acquisition);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(!writer.lock().has_open(), "the lane is full");
+        assert!(!writer.lock().has_open(), "the tenant is at its limit");
         drop(permits);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(writer.lock().has_open(), "it releases the grant");

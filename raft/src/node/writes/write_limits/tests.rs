@@ -23,8 +23,8 @@ fn identity(name: &str) -> IdentityId {
     IdentityId::new(name).unwrap()
 }
 
-/// Starts a waiting acquire that weighs as much as 64 keys, so that 4 such acquires fill a lane.
-fn start(writer: &Arc<Writer>, lanes: &Lanes, tenant: &str) -> Acquisition {
+/// Starts a waiting acquire that weighs as much as 64 keys, so that 4 acquires reach the limit.
+fn start(writer: &Arc<Writer>, limits: &WriteLimits, tenant: &str) -> Acquisition {
     let resource = Resource {
         identity: identity(tenant),
         key: Key::new("k").unwrap(),
@@ -38,8 +38,8 @@ fn start(writer: &Arc<Writer>, lanes: &Lanes, tenant: &str) -> Acquisition {
         fifo: false,
         idempotency: None,
     };
-    let gate = lanes.for_acquire(&resource.identity, 64);
-    let mut acquisition = Acquisition::start(writer, acquire, resource, gate);
+    let limit = limits.for_acquire(&resource.identity, 64);
+    let mut acquisition = Acquisition::start(writer, acquire, resource, limit);
     poll(std::slice::from_mut(&mut acquisition));
     acquisition
 }
@@ -81,10 +81,11 @@ fn decide(writer: &Writer, sequences: &[u64], outcome: &Outcome) {
 
 #[tokio::test(start_paused = true)]
 async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queued() {
-    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
-    let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &lanes, "noisy")).collect();
+    let (writer, _queue) = testing::writer();
+    let limits = WriteLimits::new(1);
+    let mut flood: Vec<_> = (0..10).map(|_| start(&writer, &limits, "noisy")).collect();
     assert_eq!(send(&writer), [1, 2, 3, 4]);
-    let _other = start(&writer, &lanes, "quiet");
+    let _other = start(&writer, &limits, "quiet");
     assert_eq!(send(&writer), [5]);
     // A client that disconnects before it is admitted leaves nothing to clean up.
     flood.remove(4);
@@ -95,30 +96,33 @@ async fn another_tenant_overtakes_a_backlog_which_advances_as_acquires_are_queue
 
 #[test]
 fn releases_and_keep_alives_have_their_own_room() {
-    let (lanes, noisy) = (Lanes::new(1), identity("noisy"));
+    let limits = WriteLimits::new(1);
+    let noisy = identity("noisy");
     let session = |step| {
-        let (caller, id) = (KeyId(1), SessionId([0; 16]));
+        let caller = KeyId(1);
+        let id = SessionId([0; 16]);
         let action = Action::Session(Box::new(SessionCommand { caller, id, step }));
-        lanes.for_action(&noisy, &action)
+        limits.for_action(&noisy, &action)
     };
-    let gates = [
-        lanes.for_acquire(&noisy, 1),
+    let classes = [
+        limits.for_acquire(&noisy, 1),
         session(SessionStep::Close),
         session(SessionStep::KeepAlive),
     ];
-    let permits = gates.map(|gate| from_fn(|| gate.try_enter()).collect::<Vec<_>>());
+    let permits = classes.map(|limit| from_fn(|| limit.try_enter()).collect::<Vec<_>>());
     assert_eq!(permits.map(|permits| permits.len()), [256, 256, 500]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
-    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
+    let (writer, _queue) = testing::writer();
+    let limits = WriteLimits::new(1);
     let room = || {
-        let gate = lanes.for_acquire(&identity("noisy"), 64);
-        let permits: Vec<_> = from_fn(|| gate.try_enter()).collect();
+        let limit = limits.for_acquire(&identity("noisy"), 64);
+        let permits: Vec<_> = from_fn(|| limit.try_enter()).collect();
         permits.len()
     };
-    let flood: Vec<_> = (0..4).map(|_| start(&writer, &lanes, "noisy")).collect();
+    let flood: Vec<_> = (0..4).map(|_| start(&writer, &limits, "noisy")).collect();
     send(&writer);
     drop(flood);
     assert_eq!(room(), 0);
@@ -132,9 +136,10 @@ async fn a_disconnect_frees_no_room_until_its_entry_is_applied_or_overdue() {
 
 #[tokio::test(start_paused = true)]
 async fn waiters_that_disconnect_together_leave_their_queues_in_turn() {
-    let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
+    let (writer, _queue) = testing::writer();
+    let limits = WriteLimits::new(1);
     let wait = |_| {
-        let acquisition = start(&writer, &lanes, "noisy");
+        let acquisition = start(&writer, &limits, "noisy");
         decide(&writer, &send(&writer), &Outcome::Queued);
         acquisition
     };
@@ -154,10 +159,11 @@ async fn a_request_that_is_not_admitted_in_time_fails_without_effect() {
         (LEADER, NodeError::TooManyOperations),
     ];
     for (leader, error) in errors {
-        let ((writer, _queue), lanes) = (testing::writer(), Lanes::new(1));
+        let (writer, _queue) = testing::writer();
+        let limits = WriteLimits::new(1);
         writer.leader.send_replace(leader);
         let began = Instant::now();
-        let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &lanes, "noisy")).collect();
+        let mut flood: Vec<_> = (0..5).map(|_| start(&writer, &limits, "noisy")).collect();
         assert_eq!(flood[4].decision().await, Err(error));
         assert_eq!(began.elapsed(), LEADER_WAIT_MAX);
         assert_eq!(send(&writer).len(), 4);

@@ -8,13 +8,13 @@ use evermind_lock::command::{Action, Attachment, OpId};
 use evermind_lock::outcome::Decision;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Writer;
 use crate::api::NodeError;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::writes::operations::{Answer, AnswerReceiver};
-use crate::node::writes::write_limits::{Gate, Permit};
+use crate::node::writes::write_limits::{Admitted, ConcurrencyLimit};
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -44,31 +44,30 @@ impl Writer {
     /// the operation from the queue of waiting operations.
     ///
     /// # Errors
-    /// After [`LEADER_WAIT_MAX`]: [`NodeError::NoLeader`] if this node cannot serve requests,
+    /// After 5 s: [`NodeError::NoLeader`] if this node cannot serve requests,
     /// otherwise [`NodeError::TooManyOperations`].
-    pub(crate) async fn admit(&self, gate: Gate) -> Result<Permit, NodeError> {
+    pub(crate) async fn admit(&self, limit: ConcurrencyLimit) -> Result<Admitted, NodeError> {
         let since = self.clock.since_boot();
-        let permit = timeout(LEADER_WAIT_MAX, gate.permit()).await;
-        let mut permit = permit.map_err(|_| match self.leader() {
+        let permit = limit.permit().await.map_err(|_| match self.leader() {
             LeaderHint::None | LeaderHint::NotServing { .. } => NodeError::no_leader(),
             LeaderHint::Local { .. } | LeaderHint::Remote { .. } => NodeError::TooManyOperations,
         })?;
-        permit.waited = self.clock.since_boot().saturating_sub(since);
-        Ok(permit)
+        let waited = self.clock.since_boot().saturating_sub(since);
+        Ok(Admitted { permit, waited })
     }
 
     /// Submits an operation that no tenant's limit applies to, and returns its decision.
     pub(crate) async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
-        self.decide_admitted(action, Permit::default()).await
+        self.decide_admitted(action, Admitted::default()).await
     }
 
     /// Submits an operation that never waits for a lock, and returns its decision.
     pub(crate) async fn decide_admitted(
         &self,
         action: Action,
-        permit: Permit,
+        admitted: Admitted,
     ) -> Result<Decision, NodeError> {
-        let mut submitted = self.submit(action, permit, Duration::ZERO, None, |_| None)?;
+        let mut submitted = self.submit(action, admitted, Duration::ZERO, None, |_| None)?;
         let answer = self.answer(&mut submitted).await.unwrap_or_else(|| {
             self.lock().cancel(submitted.id.sequence);
             submitted.close(NodeError::Unknown)
@@ -81,7 +80,7 @@ impl Writer {
 
     /// Submits an operation that may wait for a lock for up to `window`. It is resent until it is
     /// applied, for at most `send_within`. For an acquire, `attachment` identifies its queue entry.
-    /// All timeouts include the time spent waiting for `permit`.
+    /// All timeouts include the time spent waiting for admission.
     ///
     /// # Errors
     /// The errors of [`Self::require_cluster_version`], [`NodeError::TooManyOperations`] and
@@ -89,7 +88,7 @@ impl Writer {
     pub(crate) fn submit(
         &self,
         action: Action,
-        permit: Permit,
+        admitted: Admitted,
         window: Duration,
         send_within: Option<Duration>,
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
@@ -100,7 +99,7 @@ impl Writer {
             self.require_cluster_version(needed)?;
         }
         let now = Instant::now();
-        let waited = permit.waited;
+        let Admitted { permit, waited } = admitted;
         let ends_after = window + UNKNOWN_AFTER;
         let send_within = send_within.map_or(ends_after, |within| ends_after.min(within));
         let expires = self.clock.since_boot() + send_within.saturating_sub(waited);
@@ -142,23 +141,23 @@ impl Writer {
 
     /// Cancels an acquire, and removes it from the lock's queue. Returns `true` if it was queued.
     /// If it is granted anyway, it is released.
-    pub(crate) fn cancel_acquire(self: &Arc<Self>, id: OpId, gate: &Gate) -> bool {
+    pub(crate) fn cancel_acquire(self: &Arc<Self>, id: OpId, limit: &ConcurrencyLimit) -> bool {
         let Some(attachment) = self.lock().cancel(id.sequence) else {
             return false;
         };
         evermind_lock::mutant!(DisconnectNotPropagated: return true);
-        self.abandon(attachment, gate);
+        self.abandon(attachment, limit);
         true
     }
 
     /// Submits the command that removes an acquire from its queue or releases its grant, as soon as
     /// the tenant's concurrency limit allows. The limit is needed because thousands of acquires can
     /// be cancelled at once.
-    pub(crate) fn abandon(self: &Arc<Self>, attachment: Attachment, gate: &Gate) {
+    pub(crate) fn abandon(self: &Arc<Self>, attachment: Attachment, limit: &ConcurrencyLimit) {
         let abandon = Action::Abandon(attachment);
-        let gate = gate.clone().for_cancelling();
-        if let Some(permit) = gate.try_enter() {
-            return self.submit_admitted(abandon, permit);
+        let limit = limit.clone().for_cancelling();
+        if let Some(admitted) = limit.try_enter() {
+            return self.submit_admitted(abandon, admitted.permit);
         }
         // Without a runtime, the process is exiting.
         let Ok(runtime) = Handle::try_current() else {
@@ -167,8 +166,8 @@ impl Writer {
         let writer = Arc::clone(self);
         runtime.spawn(async move {
             // The command is needed even if the tenant stays at its limit.
-            let permit = writer.admit(gate).await.unwrap_or_default();
-            writer.submit_admitted(abandon, permit);
+            let admitted = writer.admit(limit).await.unwrap_or_default();
+            writer.submit_admitted(abandon, admitted.permit);
         });
     }
 }
