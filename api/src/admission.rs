@@ -2,7 +2,6 @@
 //! and large reads.
 
 pub(crate) mod batch_pool;
-pub(crate) mod browsers;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal_log;
 pub(crate) mod slots;

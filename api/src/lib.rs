@@ -2,7 +2,8 @@
 //!
 //! [`App`] turns one request into one response. [`serve()`] runs it on a listener, and limits the
 //! connections, time and memory that a client can use. The modules are layered, lowest first:
-//! [`Limits`], `contract`, `admission`, `backend`, `request`, `operations`, `routes`, `server`.
+//! [`Limits`], `contract`, `admission`, `console`, `backend`, `request`, `operations`, `routes`,
+//! `server`.
 //!
 //! If a request has several errors, the first one in this order is reported: its head (400, 431),
 //! `Host` (400), path (404), method (405), API key (401), the body's content type and encoding
@@ -14,6 +15,7 @@
 mod access;
 mod admission;
 mod backend;
+mod console;
 mod contract;
 mod limits;
 mod metrics;

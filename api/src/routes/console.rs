@@ -17,8 +17,8 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::Serialize;
 
 use crate::admission::Purpose;
-use crate::admission::browsers::FROM_CONSOLE;
 use crate::backend::Backend;
+use crate::console::browsers::FROM_CONSOLE;
 use crate::contract::accounts::permission_words;
 use crate::contract::encode::json;
 use crate::contract::fields::{Fields, read_body};

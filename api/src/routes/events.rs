@@ -27,8 +27,8 @@ use tokio::time::{Instant, sleep_until};
 
 use self::encoding::{Format, Snapshot};
 use super::read::check_terms;
-use crate::admission::browsers::Browser;
 use crate::backend::{Backend, Condition};
+use crate::console::browsers::Browser;
 use crate::contract::decode;
 use crate::contract::encode::{json_bytes, ok};
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};

@@ -1,0 +1,3 @@
+//! Logins to the web console.
+
+pub(crate) mod browsers;
