@@ -1,11 +1,11 @@
 //! Admission control: connections, request rates, and the use of `evermind_admission` for batches
 //! and large reads.
 
-pub(crate) mod batch_pool;
+pub(crate) mod batches;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal_log;
 pub(crate) mod slots;
-pub(crate) mod time_shares;
+pub(crate) mod time_budget;
 pub(crate) mod unknown_keys;
 
 /// The class of a request for admission control. A licence has separate limits for each class.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::page::Page;
 use super::table::{DEADLOCK_SEARCHES_INCOMPLETE, DEADLOCKS};
-use crate::admission::time_shares::TimeShares;
+use crate::admission::time_budget::TimeBudget;
 use crate::backend::Backend;
 
 /// The time that one scrape spends on the search. The next scrape resumes it.
@@ -34,11 +34,11 @@ struct Rounds {
 }
 
 impl DeadlockCounts {
-    pub(crate) async fn write(&self, backend: &impl Backend, shares: &TimeShares, page: &mut Page) {
+    pub(crate) async fn write(&self, backend: &impl Backend, budget: &TimeBudget, page: &mut Page) {
         // Set before the mutex is taken, so that concurrent scrapes do not add up their times.
         let deadline = Instant::now() + SCRAPE_TIME;
         let mut rounds = self.0.lock().await;
-        let _ = timeout_at(deadline, rounds.finish(backend, shares)).await;
+        let _ = timeout_at(deadline, rounds.finish(backend, budget)).await;
         let (count, incomplete) = rounds.totals();
         page.count(DEADLOCKS, &[], count as u64);
         page.count(DEADLOCK_SEARCHES_INCOMPLETE, &[], incomplete as u64);
@@ -51,10 +51,10 @@ impl Rounds {
     }
 
     /// Searches the remaining identities of the current round. Cancel-safe.
-    async fn finish(&mut self, backend: &impl Backend, shares: &TimeShares) {
+    async fn finish(&mut self, backend: &impl Backend, budget: &TimeBudget) {
         while let Some(identity) = read(backend, |t| t.next_identity_with_waits(self.last())) {
             let search = || read(backend, |table| Some(table.deadlocks(&identity, "")));
-            let found = shares.run(None, search).await;
+            let found = budget.run(None, search).await;
             let result = found.map_or((0, false), |found| (found.count, found.is_complete));
             self.current.insert(identity, result);
         }

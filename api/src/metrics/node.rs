@@ -17,7 +17,7 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
     (state
         .deadlocks
-        .write(&state.backend, &state.time_shares, &mut page))
+        .write(&state.backend, &state.time_budget, &mut page))
     .await;
     let status = state.backend.status();
     write_cluster(

@@ -13,10 +13,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use super::policy::Policy;
 use crate::access::{Access, AuditFile};
-use crate::admission::batch_pool::BatchLimits;
+use crate::admission::batches::BatchLimits;
 use crate::admission::rate_limit::{AddressRate, AuditedRate};
 use crate::admission::refusal_log::RefusalLog;
-use crate::admission::time_shares::TimeShares;
+use crate::admission::time_budget::TimeBudget;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::{Backend, Clock, Events};
 use crate::console::browsers::{Browser, Browsers};
@@ -39,7 +39,7 @@ pub(crate) struct AppState<B> {
     pub(crate) requests: Pool,
     pub(crate) batches: BatchLimits,
     pub(crate) list_responses: Pool,
-    pub(crate) time_shares: TimeShares,
+    pub(crate) time_budget: TimeBudget,
     pub(crate) waits_end: StopSignal,
     pub(crate) streams_end: StopSignal,
     /// Has a receiver for each batch whose acquires keep their queue positions after its response.
@@ -119,7 +119,7 @@ impl<B: Backend> AppState<B> {
             requests: Pool::new(requests(limits.connections_max)),
             batches: BatchLimits::new(),
             list_responses: Pool::new(LIST_RESPONSES),
-            time_shares: TimeShares::new(),
+            time_budget: TimeBudget::new(),
             waits_end: StopSignal::default(),
             streams_end: StopSignal::default(),
             queued_batches: watch::Sender::new(()),

@@ -116,7 +116,7 @@ pub(crate) async fn watch<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = Some(&admitted.caller.identity);
     let parse = move || decode::query::<EventsQuery>(query.as_deref());
-    let query = state.time_shares.begin(identity, parse).await?;
+    let query = state.time_budget.begin(identity, parse).await?;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
     let who = (Principal::Key(Box::new(admitted)), browser);
     answer(state, who, query, &headers).await
@@ -294,7 +294,7 @@ impl<B: Backend> Feed<B> {
                 }
             };
             let step = || self.respond(is_last);
-            if let Some(response) = state.time_shares.run(identity.as_ref(), step).await? {
+            if let Some(response) = state.time_budget.run(identity.as_ref(), step).await? {
                 return Ok(response);
             }
         }
@@ -336,7 +336,7 @@ impl<B: Backend> Feed<B> {
         let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
         if let Some(snapshot) = &mut self.snapshot {
             let step = || snapshot.next_part(self.format);
-            let text = state.time_shares.run(identity.as_ref(), step).await;
+            let text = state.time_budget.run(identity.as_ref(), step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }
@@ -360,7 +360,7 @@ impl<B: Backend> Feed<B> {
                 () = self.subscription.changed() => {}
             }
             let step = || self.next_part(is_progress_due);
-            let text = state.time_shares.run(identity.as_ref(), step).await;
+            let text = state.time_budget.run(identity.as_ref(), step).await;
             if !text.is_empty() {
                 return Some(text.into());
             }

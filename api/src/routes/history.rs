@@ -84,14 +84,14 @@ async fn answer<B: Backend>(
     let now_ms = || state.backend.now_ms(Clock::Current);
     let query = query.resolve(identity, cluster, now_ms())?;
     let begin = || history.begin(query);
-    let mut reading = state.time_shares.begin(payer, begin).await;
+    let mut reading = state.time_budget.begin(payer, begin).await;
     let page = loop {
         let step = || history.step(&mut reading);
-        if let Some(page) = state.time_shares.run(payer, step).await {
+        if let Some(page) = state.time_budget.run(payer, step).await {
             break page;
         }
     };
     let encode = || json_bytes(&history_page(&page, cluster, now_ms()));
-    let bytes = state.time_shares.run(payer, encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }

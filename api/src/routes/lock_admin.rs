@@ -96,7 +96,7 @@ pub(crate) async fn locks<B: Backend>(
         .list(consistency, &identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     let encode = || json_bytes(&locks_page(&page, ""));
-    let bytes = state.time_shares.run(None, encode).await;
+    let bytes = state.time_budget.run(None, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -134,7 +134,7 @@ pub(crate) async fn waiters<B: Backend>(
     };
     let page = respond::read_table(&state, consistency, read).await??;
     let encode = || json_bytes(&waiters_page(&page, prefix));
-    let bytes = state.time_shares.run(payer, encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

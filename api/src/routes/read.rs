@@ -78,7 +78,7 @@ async fn one<B: Backend>(
     let mut bytes = if view.grants.len() <= FEW_HOLDERS {
         encode()
     } else {
-        state.time_shares.run(Some(&caller.identity), encode).await
+        state.time_budget.run(Some(&caller.identity), encode).await
     };
     if bytes.len() > SMALL_BYTES_MAX {
         bytes = state.list_responses.take(&caller.identity)?.hold(bytes);
@@ -148,7 +148,7 @@ pub(crate) async fn locks<B: Backend>(
     // Check the API key again after the listing, so that it never sees state after its deletion.
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&locks_page(&page, prefix_of(caller)));
-    let bytes = state.time_shares.run(Some(&caller.identity), encode).await;
+    let bytes = state.time_budget.run(Some(&caller.identity), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

@@ -57,7 +57,7 @@ pub(crate) async fn list<B: Backend>(
     };
     let page = respond::read_table(&state, query.consistency, read).await??;
     let encode = || json_bytes(&session::page(&page, false));
-    let bytes = state.time_shares.run(identity, encode).await;
+    let bytes = state.time_budget.run(identity, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn list_all<B: Backend>(
     let read = |table: &LockTable| table.list_sessions(identity, after, query.limit);
     let page = respond::read_table(&state, query.consistency, read).await?;
     let encode = || json_bytes(&session::page(&page, true));
-    let bytes = state.time_shares.run(None, encode).await;
+    let bytes = state.time_budget.run(None, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::admission::batch_pool::BatchPermits;
+use crate::admission::batches::BatchPermits;
 use crate::backend::{Backend, PendingAcquire};
 use crate::contract::encode::ok;
 use crate::contract::problem::{KeyRefused, LockOperation, Problem};

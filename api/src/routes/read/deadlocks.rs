@@ -67,7 +67,7 @@ pub(crate) async fn blockers<B: Backend>(
             complete: found.is_complete,
         })
     };
-    let bytes = state.time_shares.run(payer, encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -114,7 +114,7 @@ pub(crate) async fn list<B: Backend>(
     let found = search(&state, Some(identity), |t| t.deadlocks(identity, prefix)).await;
     check_key(&state, caller.id)?;
     let encode = || json_bytes(&page(&[(None, found)], None));
-    let bytes = state.time_shares.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(Some(identity), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -152,7 +152,7 @@ pub(crate) async fn list_all<B: Backend>(
         all.push((Some(identity), found));
     }
     let encode = || json_bytes(&page(&all, cursor));
-    let bytes = state.time_shares.run(None, encode).await;
+    let bytes = state.time_budget.run(None, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -171,7 +171,7 @@ async fn search<B: Backend, T>(
     read: impl FnOnce(&LockTable) -> T + Send,
 ) -> T {
     let step = || state.find_local(|table| Some(read(table)));
-    let found = state.time_shares.begin(payer, step).await;
+    let found = state.time_budget.begin(payer, step).await;
     found.expect("a stale read is ready at once, and never fails")
 }
 

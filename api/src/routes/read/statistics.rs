@@ -47,7 +47,7 @@ pub(crate) async fn keys<B: Backend>(
     let permit = state.list_responses.take(identity)?;
     let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
     let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
-    let bytes = state.time_shares.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(Some(identity), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -83,7 +83,7 @@ pub(crate) async fn optimize<B: Backend>(
         }
         json_bytes(&retry_costs_reply(since, &costs, locks))
     };
-    let bytes = state.time_shares.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(Some(identity), encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -102,7 +102,7 @@ async fn summaries<B: Backend>(
         let places = first..count.min(first + SUMMARIES_AT_ONCE);
         let found = places.filter_map(|place| statistics.summary(place, identity, prefix, now_ms));
         (state
-            .time_shares
+            .time_budget
             .run(Some(identity), || locks.extend(found)))
         .await;
     }
@@ -135,7 +135,7 @@ pub(crate) async fn arrivals<B: Backend>(
         ))
     };
     let bytes = state
-        .time_shares
+        .time_budget
         .run(Some(&resource.identity), encode)
         .await;
     Ok(ok(Body::from(permit.hold(bytes))))

@@ -32,7 +32,7 @@ const STEP_COST_MAX: Duration = Duration::from_millis(50);
 const SAVED_MAX: Duration = Duration::from_secs(1);
 
 /// Divides a node's time budget for large reads fairly between tenants.
-pub(crate) struct TimeShares {
+pub(crate) struct TimeBudget {
     queue: RoundRobin,
     /// The time at which the time budget will have recovered from the cost of all earlier large
     /// reads.
@@ -52,7 +52,7 @@ struct Step {
     recovery: Duration,
 }
 
-impl TimeShares {
+impl TimeBudget {
     pub(crate) fn new() -> Self {
         Self {
             queue: RoundRobin::default(),
@@ -143,11 +143,11 @@ mod tests {
 
     /// Runs one step for each name at once. Returns the time until all are done.
     async fn elapsed(names: impl Iterator<Item = String>) -> Duration {
-        let shares = &TimeShares::new();
+        let budget = &TimeBudget::new();
         let began = Instant::now();
         let step = |name: String| async move {
             let tenant = IdentityId::new(&name).unwrap();
-            shares.run(Some(&tenant), || std::thread::sleep(STEP)).await;
+            budget.run(Some(&tenant), || std::thread::sleep(STEP)).await;
         };
         join_all(names.map(step)).await;
         began.elapsed()
@@ -164,37 +164,37 @@ mod tests {
 
     #[tokio::test]
     async fn new_requests_are_charged_even_if_their_steps_take_no_time() {
-        let shares = TimeShares::new();
+        let budget = TimeBudget::new();
         let began = Instant::now();
-        join_all((0..101).map(|_| shares.begin(None, || ()))).await;
+        join_all((0..101).map(|_| budget.begin(None, || ()))).await;
         assert!(began.elapsed() + AHEAD_MAX >= Duration::from_millis(100));
     }
 
     #[tokio::test]
     async fn another_identity_does_not_wait_for_the_backlog() {
         let [busy, other] = ["busy", "other"].map(|name| IdentityId::new(name).unwrap());
-        let shares = TimeShares::new();
+        let budget = TimeBudget::new();
         let done = Cell::new(0);
         let step = || {
             std::thread::sleep(STEP);
             done.set(done.get() + 1);
         };
-        let backlog = join_all((0..25).map(|_| shares.run(Some(&busy), step)));
+        let backlog = join_all((0..25).map(|_| budget.run(Some(&busy), step)));
         let (_, done_before) =
-            tokio::join!(biased; backlog, shares.run(Some(&other), || done.get()));
+            tokio::join!(biased; backlog, budget.run(Some(&other), || done.get()));
         assert!(done_before < 10, "{done_before}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn identities_share_the_time_whatever_the_length_of_their_steps() {
-        let shares = TimeShares::new();
+        let budget = TimeBudget::new();
         let end = Instant::now() + Duration::from_secs(8);
         let used_ms = async |step_ms: u64| {
             let tenant = IdentityId::new(&step_ms.to_string()).unwrap();
             let cost = Duration::from_millis(step_ms);
             let mut used_ms = 0;
             while Instant::now() < end {
-                shares
+                budget
                     .charge(Some(&tenant), cost, || used_ms += step_ms)
                     .await;
             }
