@@ -36,17 +36,14 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the tests whose tools are installed, and list the others.
+    /// Run the unit and API tests, a few simulated clusters and the main end-to-end tests.
     Test {
         /// Run every stage, including the slow lints and tests, and fail if one is skipped. CI does
         /// this.
-        #[arg(long, conflicts_with = "quick")]
+        #[arg(long)]
         all: bool,
-        /// Run only the fast stages: formatting, architecture, unit tests.
-        #[arg(long)]
-        quick: bool,
         /// Run only the stages of this part of CI.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "only")]
         part: Option<Part>,
         /// Run only this stage; repeatable.
         #[arg(long, value_name = "NAME")]
@@ -110,17 +107,8 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Result<bool> {
     let workspace = Workspace::find()?;
     match &cli.command {
-        Command::Test {
-            all,
-            quick,
-            part,
-            only,
-        } => {
-            let extent = match (all, quick) {
-                (true, _) => Extent::All,
-                (_, true) => Extent::Quick,
-                _ => Extent::Usual,
-            };
+        Command::Test { all, part, only } => {
+            let extent = if *all { Extent::All } else { Extent::Quick };
             stages::run(&workspace, extent, *part, only)
         }
         Command::Tidy => {

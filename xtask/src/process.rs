@@ -7,6 +7,9 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context, Result, bail};
 
+/// The length of a printed command from which its further arguments are left out.
+const SHOWN_BYTES_MAX: usize = 400;
+
 /// Runs a command that prints to the terminal. Fails if the command does.
 pub(crate) fn run(mut command: Command) -> Result<()> {
     let shown = shown(&command);
@@ -88,6 +91,11 @@ fn shown(command: &Command) -> String {
         .to_string_lossy()
         .into_owned();
     for arg in command.get_args() {
+        // A list of tests can fill the screen.
+        if text.len() > SHOWN_BYTES_MAX {
+            text.push_str(" ...");
+            break;
+        }
         text.push(' ');
         text.push_str(&arg.to_string_lossy());
     }

@@ -8,6 +8,7 @@ mod report;
 mod sdk;
 mod site;
 mod stage;
+mod suites;
 mod supply;
 mod testing;
 mod text;
@@ -15,7 +16,7 @@ pub(crate) mod upgrade;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 
 use self::need::{
     CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, LYCHEE, MDBOOK, NODE, NPM, POSTGRESQL,
@@ -31,52 +32,53 @@ use crate::{dist, process, tidy};
 /// The fastest come first, so that small mistakes show early.
 #[rustfmt::skip]
 const STAGES: &[Stage] = &[
-    Stage::new("fmt", Part::Lint, Extent::Quick, &[RUSTFMT], lint::fmt),
-    Stage::new("tidy", Part::Lint, Extent::Quick, &[GIT], architecture),
-    Stage::new("references", Part::Lint, Extent::Usual, &[GIT], text::references),
-    Stage::new("spelling", Part::Lint, Extent::Usual, &[TYPOS], text::spelling),
-    Stage::new("site", Part::Lint, Extent::Usual, &[GIT, MDBOOK, LYCHEE], site::check),
-    Stage::new("shell", Part::Lint, Extent::Usual, &[GIT, SHELLCHECK], lint::shell),
-    Stage::new("compose", Part::Lint, Extent::Usual, &[DOCKER_COMPOSE], lint::compose),
-    Stage::new("systemd", Part::Lint, Extent::Usual, &[SYSTEMD], lint::systemd),
-    Stage::new("alerts", Part::Lint, Extent::Usual, &[PROMTOOL], lint::alerts),
-    Stage::new("deny", Part::Lint, Extent::All, &[CARGO_DENY], supply::deny),
-    Stage::new("advisories", Part::Lint, Extent::All, &[CARGO_DENY], supply::advisories),
-    Stage::new("clippy", Part::Lint, Extent::All, &[CLIPPY], lint::clippy),
-    Stage::new("docs", Part::Lint, Extent::All, &[], lint::docs),
-    Stage::new("tests", Part::Test, Extent::Quick, &[], testing::all),
-    Stage::new("doctests", Part::Test, Extent::Usual, &[], testing::doc),
-    Stage::new("prometheus", Part::Test, Extent::Usual, &[PROMETHEUS], testing::prometheus),
-    Stage::new("s3", Part::Test, Extent::Usual, &[RCLONE], testing::s3),
-    Stage::new("sdk", Part::Clients, Extent::Usual, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
-    Stage::new("python", Part::Clients, Extent::Usual, PYTHON.needs, |w, _| clients::port(w, &PYTHON)),
-    Stage::new("go", Part::Clients, Extent::Usual, GO.needs, |w, _| clients::port(w, &GO)),
-    Stage::new("java", Part::Clients, Extent::Usual, JAVA.needs, |w, _| clients::port(w, &JAVA)),
-    Stage::new("conformance", Part::Clients, Extent::Usual, &[], clients::conformance),
-    Stage::new("counter", Part::Clients, Extent::Usual, &[need::PYTHON, POSTGRESQL], clients::counter),
-    Stage::new("guides", Part::Clients, Extent::Usual, clients::GUIDES, clients::guides),
-    Stage::new("upgrade", Part::Upgrade, Extent::All, &[GIT, TAR], upgrade::stage),
-    Stage::new("loom", Part::Sim, Extent::All, &[], testing::interleavings),
-    Stage::new("advice", Part::Sim, Extent::All, &[], testing::advice),
-    Stage::new("apart", Part::Lint, Extent::All, &[], lint::apart),
-    Stage::new("oldest", Part::Upgrade, Extent::Nightly, &[GIT, TAR], upgrade::oldest),
-    Stage::new("scenarios", Part::Upgrade, Extent::Nightly, &[GIT, TAR], upgrade::scenarios),
-    Stage::new("dist", Part::Test, Extent::Nightly, &[TAR], packages),
+    Stage::new("fmt", Part::Quick, &[RUSTFMT], lint::fmt),
+    Stage::new("tidy", Part::Quick, &[GIT], architecture),
+    Stage::new("references", Part::Quick, &[GIT], text::references),
+    Stage::new("spelling", Part::Lint, &[TYPOS], text::spelling),
+    Stage::new("site", Part::Lint, &[GIT, MDBOOK, LYCHEE], site::check),
+    Stage::new("shell", Part::Lint, &[GIT, SHELLCHECK], lint::shell),
+    Stage::new("compose", Part::Lint, &[DOCKER_COMPOSE], lint::compose),
+    Stage::new("systemd", Part::Lint, &[SYSTEMD], lint::systemd),
+    Stage::new("alerts", Part::Lint, &[PROMTOOL], lint::alerts),
+    Stage::new("deny", Part::Lint, &[CARGO_DENY], supply::deny),
+    Stage::new("advisories", Part::Lint, &[CARGO_DENY], supply::advisories),
+    Stage::new("clippy", Part::Lint, &[CLIPPY], lint::clippy),
+    Stage::new("docs", Part::Lint, &[], lint::docs),
+    Stage::new("build", Part::Quick, &[], suites::build),
+    Stage::new("unit", Part::Quick, &[], suites::unit),
+    Stage::new("smoke", Part::Quick, &[], suites::smoke),
+    Stage::new("e2e", Part::Test, &[], suites::e2e),
+    Stage::new("doctests", Part::Test, &[], testing::doc),
+    Stage::new("prometheus", Part::Test, &[PROMETHEUS], testing::prometheus),
+    Stage::new("s3", Part::Test, &[RCLONE], testing::s3),
+    Stage::new("sdk", Part::Clients, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
+    Stage::new("python", Part::Clients, PYTHON.needs, |w, _| clients::port(w, &PYTHON)),
+    Stage::new("go", Part::Clients, GO.needs, |w, _| clients::port(w, &GO)),
+    Stage::new("java", Part::Clients, JAVA.needs, |w, _| clients::port(w, &JAVA)),
+    Stage::new("conformance", Part::Clients, &[], clients::conformance),
+    Stage::new("counter", Part::Clients, &[need::PYTHON, POSTGRESQL], clients::counter),
+    Stage::new("guides", Part::Clients, clients::GUIDES, clients::guides),
+    Stage::new("upgrade", Part::Upgrade, &[GIT, TAR], upgrade::stage),
+    Stage::new("loom", Part::Sim, &[], testing::interleavings),
+    Stage::new("advice", Part::Sim, &[], testing::advice),
+    Stage::new("apart", Part::Lint, &[], lint::apart),
+    Stage::new("oldest", Part::Nightly, &[GIT, TAR], upgrade::oldest),
+    Stage::new("scenarios", Part::Nightly, &[GIT, TAR], upgrade::scenarios),
+    Stage::new("dist", Part::Nightly, &[TAR], packages),
 ];
 
-/// Runs the stages of this extent, or those named, within `part` if there is one. Continues after a
-/// failure, so that one run shows all problems. Returns `true` if everything passed.
+/// Runs the stages that `only` names, or else that `part` or `extent` selects. Continues
+/// after a failure, so that one run shows all problems. Returns `true` if everything passed.
 pub(crate) fn run(
     workspace: &Workspace,
     extent: Extent,
     part: Option<Part>,
     only: &[String],
 ) -> Result<bool> {
-    let mut stages = chosen(extent, only)?;
-    stages.retain(|stage| part.is_none_or(|part| stage.part == part));
-    ensure!(!stages.is_empty(), "no stage is selected\nhint: add --all");
+    let stages = chosen(extent, part, only)?;
     let mut report = Report::default();
-    for stage in stages {
+    for (number, stage) in (1..).zip(&stages) {
         if let Some(need) = stage.missing(workspace) {
             let note = format!(
                 "{} is not installed; to install it: {}",
@@ -86,7 +88,7 @@ pub(crate) fn run(
             report.add(stage.name, Verdict::Skipped, Duration::ZERO, &note);
             continue;
         }
-        eprintln!("== {}", stage.name);
+        eprintln!("== {} ({number} of {})", stage.name, stages.len());
         let start = Instant::now();
         let (verdict, note) = match (stage.run)(workspace, extent) {
             Ok(Found::Passed(note)) => (Verdict::Passed, note),
@@ -105,23 +107,28 @@ pub(crate) fn run(
         report.add(stage.name, verdict, took, &note);
     }
     println!("{}", report.text());
-    if extent < Extent::All && only.is_empty() {
+    if extent == Extent::Quick && part.is_none() && only.is_empty() {
         let left = STAGES
             .iter()
-            .filter(|stage| stage.from > extent && stage.from <= Extent::All);
+            .filter(|stage| !matches!(stage.part, Part::Quick | Part::Nightly));
         let left: Vec<_> = left.map(|stage| stage.name).collect();
         println!(
-            "not run: {}; run one with --only NAME\n\
-             .ci/run also runs the simulator, the seeded bugs, real faults and instruction counts",
+            "left to .ci/run: {}; run one with --only NAME\n\
+             .ci/run also runs 100 simulated clusters, the seeded bugs, real faults and instruction counts",
             left.join(", ")
         );
     }
     Ok(report.is_good(extent == Extent::All))
 }
 
-fn chosen(extent: Extent, only: &[String]) -> Result<Vec<&'static Stage>> {
+fn chosen(extent: Extent, part: Option<Part>, only: &[String]) -> Result<Vec<&'static Stage>> {
     if only.is_empty() {
-        return Ok(STAGES.iter().filter(|stage| stage.from <= extent).collect());
+        let is_chosen = |stage: &&Stage| match (part, extent) {
+            (Some(part), _) => stage.part == part,
+            (None, Extent::Quick) => stage.part == Part::Quick,
+            (None, Extent::All) => stage.part != Part::Nightly,
+        };
+        return Ok(STAGES.iter().filter(is_chosen).collect());
     }
     if let Some(unknown) = only
         .iter()
@@ -161,7 +168,7 @@ mod tests {
 
     fn names(extent: Extent, only: &[&str]) -> Vec<&'static str> {
         let only: Vec<String> = only.iter().map(ToString::to_string).collect();
-        chosen(extent, &only)
+        chosen(extent, None, &only)
             .expect("known names")
             .iter()
             .map(|stage| stage.name)
@@ -171,19 +178,20 @@ mod tests {
     #[test]
     fn each_extent_holds_the_one_before() {
         let quick = names(Extent::Quick, &[]);
-        let usual = names(Extent::Usual, &[]);
         let all = names(Extent::All, &[]);
-        assert!(quick.iter().all(|name| usual.contains(name)));
-        assert!(usual.iter().all(|name| all.contains(name)));
+        assert!(quick.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
         assert!(!all.contains(&"scenarios"));
         assert_eq!(all.len() + 3, STAGES.len(), "only three wait for the night");
-        assert_eq!(quick, ["fmt", "tidy", "tests"]);
+        assert_eq!(
+            quick,
+            ["fmt", "tidy", "references", "build", "unit", "smoke"]
+        );
     }
 
     #[test]
     fn only_picks_from_every_extent_and_refuses_a_name_it_does_not_know() {
-        assert_eq!(names(Extent::Usual, &["dist", "fmt"]), ["fmt", "dist"]);
-        assert!(chosen(Extent::All, &["fnt".to_owned()]).is_err());
+        assert_eq!(names(Extent::Quick, &["dist", "fmt"]), ["fmt", "dist"]);
+        assert!(chosen(Extent::All, None, &["fnt".to_owned()]).is_err());
     }
 }

@@ -8,26 +8,25 @@ use crate::workspace::Workspace;
 /// The set of stages that `cargo xtask test` runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// Stages that take seconds once everything is built.
+    /// The stages to run before each commit. Passes with only Rust and a C linker installed,
+    /// and takes no longer with more tools.
     Quick,
-    /// The tests, and the lints that compile nothing. Passes with only Rust and a C linker
-    /// installed.
-    Usual,
     /// Everything, as in CI. A skipped stage is a failure.
     All,
-    /// Only with `--only`: it takes minutes, and hardly any change can break it. CI runs it each
-    /// night.
-    Nightly,
 }
 
 /// The part of `.ci/run` that runs a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Part {
+    /// The stages that run by default.
+    Quick,
     Lint,
     Test,
     Clients,
     Upgrade,
     Sim,
+    /// Stages that take minutes, and that hardly any change can break. `--all` leaves them out.
+    Nightly,
 }
 
 /// The outcome of a stage that did not fail.
@@ -44,8 +43,6 @@ pub(crate) struct Stage {
     pub(crate) name: &'static str,
     /// The part of CI that it belongs to.
     pub(crate) part: Part,
-    /// The smallest extent that includes it.
-    pub(crate) from: Extent,
     /// The stage is skipped if one of these is not installed.
     pub(crate) needs: &'static [Need],
     /// Runs the check. An error means that it failed or could not be made.
@@ -57,14 +54,12 @@ impl Stage {
     pub(crate) const fn new(
         name: &'static str,
         part: Part,
-        from: Extent,
         needs: &'static [Need],
         run: fn(&Workspace, Extent) -> Result<Found>,
     ) -> Self {
         Self {
             name,
             part,
-            from,
             needs,
             run,
         }
