@@ -1,22 +1,36 @@
-//! A complete run of one seed.
+//! Complete runs of a few seeds. Bit-exact repetition needs the build of `cargo xtask sim`.
 
-use evermind_sim::run;
+use evermind_sim::run::{self, Report};
 use evermind_sim::trace::Trace;
 
-/// Bit-exact repetition needs the build of `cargo xtask sim`.
-const SEED: u64 = 3;
-
-#[test]
-fn a_run_has_faults_and_no_violations() {
-    let report = run::seed(SEED, &Trace::new(None));
+fn run_clean(seed: u64) -> Report {
+    let report = run::seed(seed, &Trace::new(None));
     let outcome = &report.outcome;
     assert!(
         outcome.is_clean(),
-        "{:?}\n{}\n--- again: cargo xtask sim --seed {SEED}",
+        "{:?}\n{}\n--- again: cargo xtask sim --seed {seed}",
         outcome.broken,
         outcome.verdict
     );
-    assert_eq!(report.seed, SEED);
+    assert_eq!(report.seed, seed);
+    assert!(outcome.grants > 0, "{report:?}");
+    report
+}
+
+#[test]
+fn a_run_with_a_restore_has_no_violations() {
+    run_clean(8);
+}
+
+#[test]
+fn a_run_with_deadlocks_has_no_violations() {
+    run_clean(9);
+}
+
+#[test]
+fn a_run_has_faults_and_no_violations() {
+    let report = run_clean(3);
+    let outcome = &report.outcome;
     let effects = report
         .reached
         .iter()
