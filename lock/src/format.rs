@@ -2,7 +2,8 @@
 //!
 //! A layout never changes (`docs/internals/adr/0010-levels.md`), so a feature that needs more fields adds a
 //! second layout for the same value. This module decodes every layout into the same in-memory type,
-//! and encodes a value in the oldest layout that can hold it.
+//! and encodes a value in the oldest layout that can hold it. A new option of a lock operation needs
+//! no further layout: see [`options`].
 //!
 //! A value is a tag followed by its fields. bincode writes no names and no tuple boundaries, so
 //! this is also the encoding of an enum. `tests/formats.txt` pins the bytes.

@@ -7,12 +7,13 @@ use serde::ser::SerializeTuple as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
+use super::options::Options;
 use crate::claim::{Claim, ClaimOptions, Lifetime};
 use crate::cluster_version::{
     CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_MIN, ClusterVersion,
 };
 use crate::command::{Acquire, Action, Extend, Initialize, Release, Resume};
-use crate::key_set::LockKeys;
+use crate::key_set::{KeySet, LockKeys};
 use crate::session::{SessionCommand, SessionStep};
 
 /// The tuple length passed to serde: at least the field count of any action. Not written to disk.
@@ -64,6 +65,8 @@ enum Tag {
     InitializeAt,
     RewindDate,
     LogOut,
+    ExtendWithList,
+    ReleaseWithList,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +80,17 @@ enum StepTag {
 impl Action {
     /// Returns the lowest cluster version whose log may contain this action.
     pub fn cluster_version(&self) -> ClusterVersion {
+        let list_version = match self {
+            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
+                acquire.claim.options().list_version()
+            }
+            Self::Extend(extend) => extend.list_version(),
+            Self::Release(release) => release.list_version(),
+            _ => None,
+        };
+        if let Some(needed) = list_version {
+            return needed;
+        }
         let needs_version_2 = match self {
             Self::Initialize(initial) => return initial.cluster_version.max(CLUSTER_VERSION_2),
             Self::RewindDate(_) | Self::LogOut(..) => return CLUSTER_VERSION_3,
@@ -122,6 +136,9 @@ impl Serialize for Action {
                 let key = e.keys.first();
                 let fields = (e.caller, key, &e.holder, e.extend_by_ms, &e.idempotency);
                 match e.keys.set() {
+                    _ if e.list_version().is_some() => {
+                        (Tag::ExtendWithList, fields, e.list()).serialize(s)
+                    }
                     None => (Tag::Extend, fields).serialize(s),
                     Some(keys) => (Tag::ExtendSeveral, keys, fields).serialize(s),
                 }
@@ -129,6 +146,9 @@ impl Serialize for Action {
             Self::Release(r) => {
                 let fields = (r.caller, r.keys.first(), &r.holder, &r.idempotency);
                 match (r.keys.set(), r.after_ms) {
+                    _ if r.list_version().is_some() => {
+                        (Tag::ReleaseWithList, fields, r.list()).serialize(s)
+                    }
                     (None, 0) => (Tag::Release, fields).serialize(s),
                     options => (Tag::ReleaseAs, options, fields).serialize(s),
                 }
@@ -263,27 +283,12 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 waited_ms: next(f)?,
                 attempts: next(f)?,
             }),
-            Tag::Extend | Tag::ExtendSeveral => {
-                let set = next_if(matches!(tag, Tag::ExtendSeveral), f)?;
-                Action::Extend(Extend {
-                    caller: next(f)?,
-                    keys: LockKeys::new(next(f)?, set),
-                    holder: next(f)?,
-                    extend_by_ms: next(f)?,
-                    idempotency: next(f)?,
-                })
-            }
-            Tag::Release | Tag::ReleaseAs => {
-                let options = next_if(matches!(tag, Tag::ReleaseAs), f)?;
-                let (set, after_ms) = options.unwrap_or((None, 0));
-                Action::Release(Release {
-                    caller: next(f)?,
-                    keys: LockKeys::new(next(f)?, set),
-                    holder: next(f)?,
-                    after_ms,
-                    idempotency: next(f)?,
-                })
-            }
+            Tag::Extend => Action::Extend(read_extend(None, f)?),
+            Tag::ExtendSeveral => Action::Extend(read_extend(Some(next(f)?), f)?),
+            Tag::ExtendWithList => Action::Extend(read_list(read_extend(None, f)?, f)?),
+            Tag::Release => Action::Release(read_release(None, 0, f)?),
+            Tag::ReleaseAs => Action::Release(read_release(next(f)?, next(f)?, f)?),
+            Tag::ReleaseWithList => Action::Release(read_list(read_release(None, 0, f)?, f)?),
             Tag::CreateApiKey | Tag::CreateLimitedKey => Action::CreateApiKey {
                 licence: next(f)?,
                 hash: next(f)?,
@@ -382,7 +387,9 @@ fn next_if<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
 
 #[inline]
 fn read_plain_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> {
-    let (caller, key, holder) = (next(f)?, next(f)?, next(f)?);
+    let caller = next(f)?;
+    let key = next(f)?;
+    let holder = next(f)?;
     Ok(Acquire {
         caller,
         holder,
@@ -400,10 +407,43 @@ fn read_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> 
     let claim = Claim {
         keys: options.keys.map_or(plain.claim.keys, LockKeys::MultiKey),
         mode: options.mode,
-        lifetime: (options.session).map_or(plain.claim.lifetime, Lifetime::Session),
+        lifetime: options
+            .session
+            .map_or(plain.claim.lifetime, Lifetime::Session),
         max_hold_ms: options.max_hold_ms,
         lock_delay_ms: options.lock_delay_ms,
         description,
     };
     Ok(Acquire { claim, ..plain })
+}
+
+#[inline]
+fn read_extend<'de, A: SeqAccess<'de>>(set: Option<KeySet>, f: &mut A) -> Result<Extend, A::Error> {
+    Ok(Extend {
+        caller: next(f)?,
+        keys: LockKeys::new(next(f)?, set),
+        holder: next(f)?,
+        extend_by_ms: next(f)?,
+        idempotency: next(f)?,
+    })
+}
+
+#[inline]
+fn read_release<'de, A: SeqAccess<'de>>(
+    set: Option<KeySet>,
+    after_ms: u64,
+    f: &mut A,
+) -> Result<Release, A::Error> {
+    Ok(Release {
+        caller: next(f)?,
+        keys: LockKeys::new(next(f)?, set),
+        holder: next(f)?,
+        after_ms,
+        idempotency: next(f)?,
+    })
+}
+
+/// Decodes the list of options that follows the fields of `plain`.
+fn read_list<'de, T: Options, A: SeqAccess<'de>>(plain: T, f: &mut A) -> Result<T, A::Error> {
+    plain.with_list(&next(f)?)
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::options::Options;
 use crate::claim::ClaimOptions;
+use crate::cluster_version::ClusterVersion;
 use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
@@ -33,6 +35,18 @@ pub(super) enum StoredGrants<G, O> {
 }
 
 impl Lock {
+    /// Returns the cluster version that the option lists of the grants and waiters need; `None` if
+    /// the lock is stored without such a list.
+    pub(super) fn list_version(&self) -> Option<ClusterVersion> {
+        let holders = self.grants.holders().into_iter().flat_map(Holders::iter);
+        let granted = holders.map(|held| &held.options);
+        let waiting = self.queue.iter().map(Waiter::options);
+        granted
+            .chain(waiting)
+            .filter_map(Options::list_version)
+            .max()
+    }
+
     /// Returns `true` if the layout of cluster version 1 can hold this lock.
     pub(super) fn is_plain(&self) -> bool {
         let are_grants_plain = match &self.grants {
@@ -60,7 +74,8 @@ impl Lock {
             Grants::None => StoredGrants::None,
             Grants::One(grant) => StoredGrants::One(grant, grant.origin),
             Grants::Many(holders) => StoredGrants::Many {
-                holders: (holders.iter())
+                holders: holders
+                    .iter()
                     .map(|held| (&held.grant, held.grant.origin, &held.options, held.lease_ms))
                     .collect(),
                 phase_below: holders.phase_below,
@@ -81,11 +96,13 @@ impl Lock {
                 phase_below,
                 fence_from,
             } => {
-                let all = (holders.into_iter()).map(|(grant, origin, options, lease_ms)| Holding {
-                    grant: Grant { origin, ..grant },
-                    options,
-                    lease_ms,
-                });
+                let all = holders
+                    .into_iter()
+                    .map(|(grant, origin, options, lease_ms)| Holding {
+                        grant: Grant { origin, ..grant },
+                        options,
+                        lease_ms,
+                    });
                 Grants::Many(Arc::new(Holders::new(all, phase_below, fence_from)))
             }
             StoredGrants::Delayed(until_ms, token) if !crate::mutant!(DelayLostOverSnapshot) => {

@@ -1,33 +1,126 @@
-//! The stored form of acquire options, used in both log entries and lock records.
+//! The list of tagged options: the layout for the options of acquires, extends, releases, grants
+//! and waiters from cluster version 3 on. A new option is a new tag, and needs no new layout.
+//!
+//! A list is a count followed by that many options, each a tag and a value. Its rules:
+//!
+//! - It has at most [`OPTIONS_MAX`] options, and the type of each value bounds its size.
+//! - It is canonical: tags ascend, and an option that has its default value is omitted.
+//! - An unknown tag is an error. A node that skipped an option would reach another outcome than its
+//!   peers, so an option has no length by which it could be skipped.
+//!
+//! Like every layout, the list is written only if no older layout can hold the value. So the bytes
+//! of a value do not depend on when it was written, and checkpoint digests stay comparable. Every
+//! option so far also has a field in the fixed layouts of cluster version 2.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+mod actions;
+mod claim;
+#[cfg(test)]
+mod tests;
 
-use crate::claim::ClaimOptions;
+use std::fmt;
 
-impl Serialize for ClaimOptions {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // This layout is full: a new field needs new tags in `action.rs` and `record.rs`.
-        let Self {
-            mode,
-            max_hold_ms,
-            lock_delay_ms,
-            session,
-            keys,
-        } = self;
-        (mode, max_hold_ms, lock_delay_ms, session, keys).serialize(serializer)
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::claim::LockMode;
+use crate::cluster_version::ClusterVersion;
+use crate::ids::SessionId;
+use crate::key_set::KeySet;
+
+/// Maximum number of options in a list. It bounds the work of decoding a malformed list.
+const OPTIONS_MAX: usize = 32;
+
+/// One stored option. Variant indexes are the tags on disk, so only append variants.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum TaggedOption {
+    Mode(LockMode),
+    MaxHoldMs(u64),
+    LockDelayMs(u64),
+    Session(SessionId),
+    Keys(KeySet),
+    ReleaseAfterMs(u64),
+}
+
+impl TaggedOption {
+    /// Returns the cluster version that added this option, 3 or higher; `None` if the fixed layouts
+    /// have a field for the option.
+    #[inline]
+    fn list_version(&self) -> Option<ClusterVersion> {
+        match self {
+            Self::Mode(_)
+            | Self::MaxHoldMs(_)
+            | Self::LockDelayMs(_)
+            | Self::Session(_)
+            | Self::Keys(_)
+            | Self::ReleaseAfterMs(_) => None,
+        }
     }
 }
 
-impl<'de> Deserialize<'de> for ClaimOptions {
+/// A value whose options can be stored as a list.
+pub(super) trait Options: Sized {
+    /// Passes each option that differs from its default to `visit`, in the order of the tags.
+    fn each_option(&self, visit: impl FnMut(TaggedOption));
+
+    /// Sets an option. Ignores the options of other types, which [`Self::with_list`] then refuses.
+    fn set_option(&mut self, option: &TaggedOption);
+
+    /// Returns the cluster version that the list needs; `None` if a fixed layout is written instead.
+    #[inline]
+    fn list_version(&self) -> Option<ClusterVersion> {
+        let mut needed = None;
+        self.each_option(|option| needed = needed.max(option.list_version()));
+        needed
+    }
+
+    fn list(&self) -> OptionList {
+        let mut options = Vec::new();
+        self.each_option(|option| options.push(option));
+        OptionList(options)
+    }
+
+    /// Sets the options of a value that has none. Fails unless `list` is canonical.
+    fn with_list<E: Error>(mut self, list: &OptionList) -> Result<Self, E> {
+        for option in &list.0 {
+            self.set_option(option);
+        }
+        if self.list() == *list {
+            Ok(self)
+        } else {
+            Err(E::custom(
+                "an option is repeated, out of order, a default, or not allowed here",
+            ))
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub(super) struct OptionList(Vec<TaggedOption>);
+
+impl<'de> Deserialize<'de> for OptionList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (mode, max_hold_ms, lock_delay_ms, session, keys) =
-            Deserialize::deserialize(deserializer)?;
-        Ok(Self {
-            mode,
-            max_hold_ms,
-            lock_delay_ms,
-            session,
-            keys,
-        })
+        deserializer.deserialize_seq(ListVisitor)
+    }
+}
+
+struct ListVisitor;
+
+impl<'de> Visitor<'de> for ListVisitor {
+    type Value = OptionList;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "at most {OPTIONS_MAX} options")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<OptionList, A::Error> {
+        let mut options = Vec::new();
+        while let Some(option) = items.next_element()? {
+            if options.len() == OPTIONS_MAX {
+                return Err(Error::invalid_length(OPTIONS_MAX + 1, &self));
+            }
+            options.push(option);
+        }
+        Ok(OptionList(options))
     }
 }

@@ -125,7 +125,9 @@ impl Record {
     /// introduced the type of the record, or a feature of the lock.
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => CLUSTER_VERSION_2,
+            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => {
+                lock.list_version().unwrap_or(CLUSTER_VERSION_2)
+            }
             Self::KeyTerms(_)
             | Self::Audit(_)
             | Self::Description(_)

@@ -4,6 +4,8 @@
 //!
 //! `tests/formats.txt` has a line for each kind, with its bytes and its value. Lines are only ever
 //! added. After a rename, change the value by hand, and never the bytes.
+//!
+//! A `Listed` line has a value twice: with a list of tagged options, and as the value is written.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
@@ -84,7 +86,17 @@ impl Samples {
         let mut recorded = std::fs::read_to_string(FILE).unwrap();
         for line in recorded.lines() {
             let mut words = line.split(' ');
-            let (kind, hex) = (words.next().unwrap(), words.next().unwrap());
+            let kind = words.next().unwrap();
+            let hex = words.next().unwrap();
+            if let Some(kind) = kind.strip_prefix("Listed") {
+                let now = if kind.starts_with("Action") {
+                    reread::<Action>(hex)
+                } else {
+                    reread::<Record>(hex)
+                };
+                assert_eq!(now.split(' ').nth(1), words.next(), "{kind}: {now}");
+                continue;
+            }
             let now = match kind.split(':').next().unwrap() {
                 "Action" => reread::<Action>(hex),
                 "Outcome" => reread::<Outcome>(hex),

@@ -42,7 +42,7 @@ impl Grants {
     }
 
     #[inline]
-    pub(super) fn holders(&self) -> Option<&Holders> {
+    pub(crate) fn holders(&self) -> Option<&Holders> {
         match self {
             Self::Many(holders) => Some(holders),
             _ => None,

@@ -1,0 +1,40 @@
+//! The options of extends and releases.
+
+use super::{Options, TaggedOption};
+use crate::command::{Extend, Release};
+use crate::key_set::LockKeys;
+
+impl Options for Extend {
+    #[inline]
+    fn each_option(&self, mut visit: impl FnMut(TaggedOption)) {
+        if let Some(keys) = self.keys.set() {
+            visit(TaggedOption::Keys(keys.clone()));
+        }
+    }
+
+    fn set_option(&mut self, option: &TaggedOption) {
+        if let TaggedOption::Keys(keys) = option {
+            self.keys = LockKeys::MultiKey(keys.clone());
+        }
+    }
+}
+
+impl Options for Release {
+    #[inline]
+    fn each_option(&self, mut visit: impl FnMut(TaggedOption)) {
+        if let Some(keys) = self.keys.set() {
+            visit(TaggedOption::Keys(keys.clone()));
+        }
+        if self.after_ms > 0 {
+            visit(TaggedOption::ReleaseAfterMs(self.after_ms));
+        }
+    }
+
+    fn set_option(&mut self, option: &TaggedOption) {
+        match option {
+            TaggedOption::Keys(keys) => self.keys = LockKeys::MultiKey(keys.clone()),
+            TaggedOption::ReleaseAfterMs(ms) => self.after_ms = *ms,
+            _ => {}
+        }
+    }
+}

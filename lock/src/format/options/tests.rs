@@ -1,0 +1,71 @@
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use bincode::config::standard;
+use bincode::serde::{decode_from_slice, encode_to_vec};
+
+use super::*;
+use crate::claim::ClaimOptions;
+
+/// Each acquire option as it is stored, in the order of the tags.
+const STORED: [&[u8]; 5] = [
+    &[0, 2, 2, 3],
+    &[1, 200],
+    &[2, 5],
+    &[3, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7],
+    &[4, 2, 1, b'a', 1, b'b'],
+];
+
+fn list(options: &[&[u8]]) -> Vec<u8> {
+    [vec![u8::try_from(options.len()).unwrap()], options.concat()].concat()
+}
+
+fn decode(list: &[u8]) -> Result<ClaimOptions, String> {
+    let decoded = decode_from_slice(&[&[3], list].concat(), standard());
+    decoded
+        .map(|(options, _)| options)
+        .map_err(|error| error.to_string())
+}
+
+#[test]
+fn every_combination_of_options_has_one_list() {
+    for chosen in 0..1_u32 << STORED.len() {
+        let tags = (0..STORED.len()).filter(|tag| chosen & (1 << tag) != 0);
+        let bytes = list(&tags.map(|tag| STORED[tag]).collect::<Vec<_>>());
+        let options = decode(&bytes).unwrap();
+        assert_eq!(encode_to_vec(options.list(), standard()).unwrap(), bytes);
+        let written = encode_to_vec(&options, standard()).unwrap();
+        assert_eq!(written[0] == 3, options.list_version().is_some());
+        let read = decode_from_slice(&written, standard()).unwrap();
+        assert_eq!((options, written.len()), read);
+    }
+}
+
+#[test]
+fn a_list_that_is_not_canonical_is_refused() {
+    let repeated = list(&[STORED[1], STORED[1]]);
+    let out_of_order = list(&[STORED[2], STORED[1]]);
+    let default = list(&[&[2, 0]]);
+    let of_a_release = list(&[&[5, 9]]);
+    for bytes in [repeated, out_of_order, default, of_a_release] {
+        assert!(
+            decode(&bytes).unwrap_err().contains("an option is"),
+            "{bytes:?}"
+        );
+    }
+}
+
+#[test]
+fn an_unknown_tag_is_refused() {
+    let error = decode(&list(&[&[6, 1]])).unwrap_err();
+    assert!(error.contains("variant index"), "{error}");
+}
+
+#[test]
+fn a_list_that_is_too_long_or_truncated_is_refused() {
+    let error = decode(&list(&[STORED[1]; OPTIONS_MAX + 1])).unwrap_err();
+    assert!(error.contains("at most 32 options"), "{error}");
+    let whole = list(&STORED);
+    for length in 0..whole.len() {
+        assert!(decode(&whole[..length]).is_err(), "{length}");
+    }
+}
