@@ -6,7 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use evermind_raft::peer::fuzzing::{End, framed, frames, message, word};
+use evermind_raft::peer::fuzzing::{End, forwarding, framed, frames, message, word};
 use evermind_raft::peer::{FRAME_BYTES_MAX, HANDSHAKE_FRAME_BYTES_MAX};
 use tokio::io::{AsyncRead, ReadBuf};
 
@@ -129,6 +129,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
             if read {
                 seeds.push([&[what], sample.as_slice()].concat());
             }
+        }
+    }
+    // Every layout of an action, including those that no sample is written in.
+    for line in include_str!("../../lock/tests/formats.txt").lines() {
+        if line.trim_start_matches("Listed").starts_with("Action::") {
+            let hex = line.split(' ').nth(1).expect("a line has bytes");
+            let action = data_encoding::HEXLOWER
+                .decode(hex.as_bytes())
+                .expect("valid hex");
+            seeds.push([vec![MESSAGE], forwarding(&action)].concat());
         }
     }
     let all: Vec<u8> = samples.iter().flat_map(|sample| framed(sample)).collect();

@@ -361,6 +361,23 @@ pub fn samples() -> Vec<Vec<u8>> {
         .collect()
 }
 
+/// Returns the body of a frame that forwards an encoded action.
+pub fn forwarding(action: &[u8]) -> Vec<u8> {
+    use evermind_lock::command::{Action, Command};
+
+    let command = &Command {
+        operation: None,
+        action: Action::Expire,
+    };
+    let frame = Kind::Forward.with(&ForwardRef {
+        id: 1,
+        heard_ms: 2_000,
+        command,
+    });
+    // The action comes last, and `Expire` is one byte.
+    [&frame[4..frame.len() - 1], action].concat()
+}
+
 fn sample_commands() -> Vec<evermind_lock::command::Command> {
     use evermind_lock::command::{
         Acquire, Action, Claim, Command, KeyId, OpId, Operation, Release,
