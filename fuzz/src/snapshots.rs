@@ -15,7 +15,7 @@ use crate::lock_table::{Step, World};
 use crate::memory::{LENGTH_PREFIX_BYTES, Memory};
 use crate::runtime;
 
-/// Maximum entries applied to build a table.
+/// Maximum steps applied to build a table.
 const STEPS_MAX: usize = 32;
 /// Maximum changes per input.
 const DAMAGES_MAX: usize = 6;
@@ -118,12 +118,12 @@ fn meta() -> StateMeta {
     }
 }
 
-fn table(steps: &[Step]) -> LockTable {
-    let mut world = World::with_keys();
+fn world(steps: &[Step]) -> World {
+    let mut world = World::new();
     for step in steps.iter().take(STEPS_MAX) {
         world.step(step);
     }
-    world.table
+    world
 }
 
 fn encode(table: &LockTable) -> Vec<u8> {
@@ -159,7 +159,7 @@ fn accepted(bytes: &[u8], piece: u8) -> Option<(StateMeta, LockTable)> {
 }
 
 fn damage(steps: &[Step], damages: &[Damage], piece: u8) {
-    let table = table(steps);
+    let table = world(steps).table;
     let sound = encode(&table);
     let mut files = [sound.clone()];
     for damage in damages.iter().take(DAMAGES_MAX) {
@@ -178,9 +178,9 @@ fn damage(steps: &[Step], damages: &[Damage], piece: u8) {
 }
 
 fn forge(steps: &[Step], changes: &[Change<'_>], then: &[Step]) {
-    let table = table(steps);
-    let before = table.freeze().record(&RecordKey::Meta);
-    let mut records = fuzzing::records(&table);
+    let mut world = world(steps);
+    let before = world.table.freeze().record(&RecordKey::Meta);
+    let mut records = fuzzing::records(&world.table);
     for change in changes.iter().take(DAMAGES_MAX) {
         changed(&mut records, change);
     }
@@ -193,7 +193,6 @@ fn forge(steps: &[Step], changes: &[Change<'_>], then: &[Step]) {
     if counters(&table) != before {
         return;
     }
-    let mut world = World::new();
     world.table = table;
     for step in then.iter().take(STEPS_MAX) {
         world.step(step);

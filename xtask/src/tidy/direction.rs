@@ -32,10 +32,11 @@ const CLIENT: &str = "evermind-client";
 const PROTOCOL: &str = "evermind-protocol";
 
 /// The packages under `tests/`. Only they and the tests of `evermind` may use them.
-const PROOFS: [&str; 5] = [
+const PROOFS: [&str; 6] = [
     "evermind-checker",
     "evermind-conformance",
     "evermind-harness",
+    "evermind-histories",
     "evermind-sim",
     "evermind-faults",
 ];

@@ -1,101 +1,105 @@
-//! The random histories reach every outcome and event.
+//! The random histories reach every action, outcome and event.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::fmt::Debug;
 
+use evermind_checker::spec::{Model, Step};
+use evermind_histories::Mix;
 use evermind_lock::command::Action;
-use evermind_lock::outcome::Outcome;
-use proptest::collection::vec;
+use evermind_lock::outcome::Event;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use crate::plans::{crowded, flooded, history, planned, renamed};
-use crate::{compare, setup};
+use crate::agreement::compare;
+use crate::history::histories;
 
-/// The names of the outcomes that the specification returned.
-pub(crate) type Reached = BTreeMap<String, u64>;
+/// A sample of each stored layout: its type, its bytes and its value.
+const FORMATS: &str = include_str!("../../../../lock/tests/formats.txt");
 
-pub(crate) fn reach(reached: &mut Reached, said: &impl std::fmt::Debug) {
-    let text = format!("{said:?}");
+/// The names that no history has reached yet.
+struct Missing(BTreeSet<String>);
+
+impl Missing {
+    /// Starts with [`WANTED`], and each action, outcome and refusal that has a recorded layout.
+    fn all() -> Self {
+        let recorded = FORMATS.lines().filter_map(|line| {
+            let name = names(line.split(' ').nth(2)?).next()?;
+            match line.split(':').next()? {
+                // Retired with cluster version 1.
+                "Action" if name == "Bootstrap" => None,
+                "Action" => Some(format!("Action {name}")),
+                "Outcome" => Some(name.to_owned()),
+                "Refusal" => Some(format!("Refused {name}")),
+                _ => None,
+            }
+        });
+        Self(
+            recorded
+                .chain(WANTED.iter().map(ToString::to_string))
+                .collect(),
+        )
+    }
+
+    fn reach(&mut self, value: &impl Debug) {
+        let mut prefix = String::new();
+        for name in names(&format!("{value:?}")).take(4) {
+            prefix.push_str(name);
+            self.0.remove(&prefix);
+            prefix.push(' ');
+        }
+    }
+
+    fn reach_entry(&mut self, action: &Action, step: &Step, model: &Model) {
+        let text = format!("{action:?}");
+        let name = names(&text).next().unwrap();
+        self.reach(&("Action", name));
+        let kind = match action {
+            Action::Acquire(acquire) if acquire.claim.keys.count() > 1 => "Several",
+            Action::Release(release) if release.after_ms > 0 => "ReleaseAfter",
+            _ => name,
+        };
+        let outcome = &step.decision.as_ref().unwrap().outcome;
+        self.reach(outcome);
+        self.reach(&(kind, outcome));
+        for event in &step.events {
+            if let Event::WaitEnded { outcome, .. } = event {
+                self.reach(&("WaitEnded", outcome));
+            } else {
+                self.reach(event);
+            }
+        }
+        for event in &step.lock_events {
+            self.reach(&("Watched", event.change));
+        }
+        if step.repeated {
+            self.reach(&"Repeated");
+        }
+        if model.is_behind() {
+            self.reach(&"Behind");
+        }
+    }
+}
+
+/// Returns the names of the types and variants in the debug output of a value.
+fn names(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_alphanumeric());
-    // Only the names, without numbers.
-    let names = words.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
-    let name = names.take(4).collect::<Vec<_>>().join(" ");
-    *reached.entry(name).or_default() += 1;
+    words.filter(|word| word.starts_with(|c: char| c.is_ascii_uppercase()))
 }
 
-/// Counts an outcome, by itself and with the kind of its action.
-pub(crate) fn reach_decision(reached: &mut Reached, action: &Action, outcome: &Outcome) {
-    let kind = match action {
-        Action::Acquire(acquire) if acquire.claim.keys.count() > 1 => "Several",
-        Action::Acquire(_) => "Acquire",
-        Action::Extend(_) => "Extend",
-        Action::Release(release) if release.after_ms > 0 => "ReleaseAfter",
-        Action::Release(_) => "Release",
-        Action::SetLimit(_) => "SetLimit",
-        Action::UpdateLicence(_) => "UpdateLicence",
-        Action::CloseSession(_) => "CloseSession",
-        Action::RemoveMember(_) => "RemoveMember",
-        Action::AdmitName { .. } => "AdmitName",
-        Action::JoinMember(_) => "JoinMember",
-        Action::NameMember { .. } => "NameMember",
-        _ => "Other",
-    };
-    reach(reached, outcome);
-    reach(reached, &(kind, outcome));
-}
-
-/// Name prefixes of the outcomes that the histories must reach.
+/// The events, and the particular cases of outcomes, that the histories must reach.
 const WANTED: &[&str] = &[
-    "Granted Granted",
-    "Queued",
     "Several Granted",
     "Several Queued",
     "Several Refused UuidInUse",
     "Several Refused KindMismatch",
-    "Extended",
-    "Released",
-    "Done",
-    "Stale",
-    "LicenceCreated LicenceId",
-    "ApiKeyCreated KeyId",
-    "MemberAdded",
-    "NodeReserved",
-    "Refused Member",
     "ForceReleased Some Owner",
     "ForceReleased None",
-    "Refused ForceReleased",
-    "Refused TokenMismatch",
-    "Refused WaiterNotFound",
     "Refused Forbidden Force",
-    "Refused KindMismatch",
-    "Refused LimitMismatch",
-    "Refused UuidInUse",
-    "Refused WouldDeadlock",
-    "Refused MaxHold",
-    "Refused SessionNotFound",
-    "Refused SessionLock",
-    "LimitSet",
     "WaitEnded Refused LimitMismatch",
-    "SessionOpen",
-    "SessionsKept",
     "WaitEnded Refused SessionNotFound",
-    "WaitEnded Refused LockHeld",
     "Refused LockHeld NoWait",
     "Refused LockHeld WindowPassed",
-    "Refused NotOwner",
-    "Refused LockNotFound",
-    "Refused ExtendPastLimit",
-    "Refused Unauthorized",
-    "Refused IdempotencyMismatch",
-    "Refused ClientExpired",
-    "Refused OperationStale",
-    "Refused GrantEnded",
-    "Refused LicenceInactive",
-    "Refused LicenceUnknown",
-    "Refused LicenceNotFound",
-    "Refused ApiKeyNotFound",
-    "Refused QuotaExceeded",
     "WaitEnded Granted Granted",
     "WaitEnded Refused LockHeld",
     "WaitEnded Refused KeyRevoked",
@@ -138,42 +142,34 @@ const WANTED: &[&str] = &[
     "JoinMember Refused Member DiskInUse",
     "NameMember Done",
     "NameMember Refused Member NameInUse",
-    "Refused Restoring",
     "Repeated",
     "Behind",
 ];
 
 #[test]
-fn the_histories_reach_every_outcome() {
+fn the_histories_reach_every_action_and_outcome() {
     let mut runner = TestRunner::deterministic();
-    let mut reached = Reached::new();
+    let mut missing = Missing::all();
+    assert!(missing.0.contains("Action Acquire"), "no layout was read");
+    let mixes = [
+        Mix::General,
+        Mix::SharedLock,
+        Mix::Semaphore,
+        Mix::Floods,
+        Mix::Members,
+    ];
     for _ in 0..300 {
-        let kinds = [
-            vec(planned(), 200).boxed(),
-            crowded().boxed(),
-            flooded().boxed(),
-            renamed().boxed(),
-        ];
-        for plans in kinds {
-            let (plans, setup) = (plans, setup()).new_tree(&mut runner).unwrap().current();
-            compare(
-                &history(plans, Some((0, setup.cluster_version))),
-                setup,
-                &mut reached,
-            )
+        for mix in mixes {
+            let history = histories(mix).new_tree(&mut runner).unwrap().current();
+            compare(&history, |action, step, model| {
+                missing.reach_entry(action, step, model);
+            })
             .unwrap();
         }
-        let missing = missing(&reached);
-        if missing.is_empty() {
+        if missing.0.is_empty() {
             return;
         }
-        println!("not reached yet: {missing:?}");
+        println!("not reached yet: {:?}", missing.0);
     }
-    panic!("no history reaches {:?}: {reached:#?}", missing(&reached));
-}
-
-fn missing(reached: &Reached) -> Vec<&'static str> {
-    let is_reached = |wanted: &str| reached.keys().any(|name| name.starts_with(wanted));
-    let all = WANTED.iter().copied();
-    all.filter(|wanted| !is_reached(wanted)).collect()
+    panic!("no history reaches {:?}", missing.0);
 }

@@ -1,20 +1,20 @@
-//! Random histories: the rules hold for every order of events.
+//! Rules that hold for every order of events, checked without the reference model.
 
+mod grants;
 mod ledger;
-mod steps;
 mod watcher;
 mod world;
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hasher, RandomState};
 
+use evermind_histories::Mix;
 use evermind_lock::record::{Record, RecordKey};
-use evermind_lock::table::LockTable;
+use evermind_lock::table::{ApplyBudget, LockTable};
 use proptest::prelude::*;
-use proptest::test_runner::{RngSeed, TestCaseResult, TestRunner};
+use proptest::test_runner::TestCaseResult;
 
-use self::steps::{Step, Time, step, time};
 use self::world::World;
+use crate::history::{History, check, histories};
 
 /// Updates a checkpoint with the changed records only, and compares it with the whole table.
 fn update_checkpoint(
@@ -33,49 +33,58 @@ fn update_checkpoint(
     Ok(())
 }
 
-/// One history, its checkpoints and its replay.
-fn live(
-    steps: &[(Step, Time)],
-    checkpoint_every: usize,
-    restored_at: prop::sample::Index,
-) -> TestCaseResult {
-    let mut world = World::new();
-    let mut kept = BTreeMap::new();
-    for (number, (step, time)) in steps.iter().enumerate() {
-        world.take(step, time)?;
-        if number % checkpoint_every == 0 {
-            update_checkpoint(&mut kept, &mut world.table)?;
-        }
+fn check_records(history: &History, table: &LockTable) -> TestCaseResult {
+    let frozen = table.freeze();
+    prop_assert_eq!(frozen.records().count(), frozen.count());
+    for (key, record) in frozen.records() {
+        prop_assert_eq!(frozen.record(&key), Some(record));
     }
-    update_checkpoint(&mut kept, &mut world.table)?;
-    world.restored()?;
-    world.replay(restored_at.index(world.log.len()))
+    let restored = history.reloaded(table);
+    restored.check_invariants();
+    prop_assert!(restored == *table, "a restored table differs");
+    Ok(())
 }
 
 #[test]
 fn rules_hold() {
-    let seed = match std::env::var("EVERMIND_SEED") {
-        Ok(seed) => seed.parse().expect("EVERMIND_SEED is a number"),
-        Err(_) => RandomState::new().build_hasher().finish(),
-    };
-    // 256 histories, or PROPTEST_CASES.
-    let mut runner = TestRunner::new(ProptestConfig {
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(seed),
-        ..ProptestConfig::default()
+    let histories = histories(Mix::Exclusive).prop_map(|mut history| {
+        // The observer expects expired leases and waits to be removed at once.
+        history.budget = ApplyBudget {
+            expire: u32::MAX,
+            command: u32::MAX,
+        };
+        history
     });
-    let histories = (
-        prop::collection::vec((step(), time()), 1..80),
-        1..20_usize,
-        any::<prop::sample::Index>(),
-    );
-    let ran = runner.run(&histories, |(steps, checkpoint_every, restored_at)| {
-        live(&steps, checkpoint_every, restored_at)
-    });
-    if let Err(why) = ran {
-        panic!(
-            "{why}\nreproduce: \
-             EVERMIND_SEED={seed} cargo test -p evermind-lock --test rules histories"
+    check(&histories, 100, |history| {
+        let checkpoint_every = 1 + history.storage.index(19) as u64;
+        let mut world = World::default();
+        let mut kept = BTreeMap::new();
+        let mut table = history.play(|table, (at, command)| {
+            world.apply(table, at, command)?;
+            if at.log_index.is_multiple_of(checkpoint_every) {
+                update_checkpoint(&mut kept, table)?;
+            }
+            Ok(())
+        })?;
+        update_checkpoint(&mut kept, &mut table)?;
+        check_records(history, &table)?;
+        prop_assert!(
+            world.replay(history)? == table,
+            "the same log made another table"
         );
-    }
+        Ok(())
+    });
+}
+
+/// A sample of the histories that the fuzz target `lock_table` explores.
+#[test]
+fn a_malicious_peer_breaks_no_invariant() {
+    check(&histories(Mix::Hostile), 20, |history| {
+        let table = history.play(|table, (at, command)| {
+            table.apply(at, command, &mut Vec::new());
+            Ok(())
+        })?;
+        table.check_invariants();
+        check_records(history, &table)
+    });
 }

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evermind_histories::{licence_of, resource_of, tenant_of};
 use evermind_lock::command::{Acquire, Action, Command, LicenceId, OpId, RequestName};
 use evermind_lock::limits::DETACHED_MS;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Event, HeldReason, Outcome, Refusal};
-use evermind_lock::record::{IdempotencyId, OperationKind, Record, RecordKey};
+use evermind_lock::record::{DigestId, KeyDigest, OperationKind, Record, RecordKey};
 use evermind_lock::table::{AttachmentState, LockTable};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
-
-use super::steps::{identity, licence_of};
 
 /// One wait, as the clients know it.
 #[derive(Debug)]
@@ -121,12 +120,12 @@ fn record(table: &LockTable, acquire: &Acquire) -> Option<serde_json::Value> {
     let RequestName::Key(key) = &acquire.idempotency.as_ref()?.name else {
         return None;
     };
-    let id = IdempotencyId {
-        identity: identity(u8::try_from(acquire.caller.0).ok()?),
+    let id = DigestId {
+        digest: KeyDigest::of(key, None),
+        identity: tenant_of(acquire.caller),
         operation: OperationKind::Acquire,
-        key: key.clone(),
     };
-    match table.freeze().record(&RecordKey::Idempotency(id)) {
+    match table.freeze().record(&RecordKey::IdempotencyDigest(id)) {
         Some(Record::Idempotency(record)) => serde_json::to_value(record).ok(),
         _ => None,
     }
@@ -149,11 +148,7 @@ fn granted_to(acquire: &Acquire, outcome: &Outcome) -> Option<(Resource, Holder)
     let Outcome::Granted(granted) = outcome else {
         return None;
     };
-    let resource = Resource {
-        identity: identity(u8::try_from(acquire.caller.0).ok()?),
-        key: acquire.claim.keys.first().clone(),
-    };
-    Some((resource, granted.holder.clone()))
+    Some((resource_of(acquire), granted.holder.clone()))
 }
 
 impl Ledger {
@@ -294,8 +289,7 @@ impl Ledger {
         (before, is_new_token, came_back): (&Before, bool, Option<u64>),
         outcome: &Outcome,
     ) -> TestCaseResult {
-        let caller = u8::try_from(acquire.caller.0).unwrap_or_default();
-        let payer = licence_of(caller);
+        let payer = licence_of(acquire.caller);
         let record = record_number(table, acquire);
         let is_replay = before.record.is_some() && before.record == record;
         let owed = self.owed(payer);
@@ -359,11 +353,7 @@ impl Ledger {
         acquire: &Acquire,
         (payer, credit): (LicenceId, u32),
     ) -> TestCaseResult {
-        let caller = u8::try_from(acquire.caller.0).unwrap_or_default();
-        let resource = Resource {
-            identity: identity(caller),
-            key: acquire.claim.keys.first().clone(),
-        };
+        let resource = resource_of(acquire);
         let name = name_of(acquire);
         // A retry waits with the first request's holder, and changes nothing.
         let repeated = self.waits.iter_mut().find(|(place, wait)| {

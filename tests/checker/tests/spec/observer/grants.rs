@@ -1,20 +1,18 @@
 //! Compares every answer with the grants that the clients know.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use evermind_histories::{resource_of, tenant_of};
 use evermind_lock::command::{Action, Command, OpId};
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Event, Outcome};
-use evermind_lock::table::EntryContext;
+use evermind_lock::table::{EntryContext, LockTable};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
 
-use super::World;
-use crate::observer::steps::identity;
-
 /// One grant, as the clients know it.
 #[derive(Debug, Clone)]
-pub(super) struct KnownGrant {
+struct KnownGrant {
     holder: Holder,
     fencing_token: u64,
     expires_at_ms: u64,
@@ -32,8 +30,7 @@ impl KnownGrant {
             Action::Release(release) => {
                 release.holder == self.holder
                     && *release.keys.first() == resource.key
-                    && u8::try_from(release.caller.0).map(identity).as_ref()
-                        == Ok(&resource.identity)
+                    && tenant_of(release.caller) == resource.identity
             }
             Action::Abandon(attachment) => {
                 attachment.resource == *resource
@@ -45,10 +42,20 @@ impl KnownGrant {
     }
 }
 
-impl World {
+/// The current grants, according to the answers.
+#[derive(Default)]
+pub(super) struct Grants {
+    known: BTreeMap<Resource, KnownGrant>,
+    pub(super) token_max: u64,
+    /// The lock of each acquire.
+    on: BTreeMap<OpId, Resource>,
+}
+
+impl Grants {
     /// Compares the answers with earlier ones.
     pub(super) fn observe(
         &mut self,
+        table: &LockTable,
         at: EntryContext,
         command: &Command,
         decision: &Decision,
@@ -59,13 +66,16 @@ impl World {
                 operation, outcome, ..
             } = event
             {
-                self.granted(command, *operation, outcome)?;
+                self.granted(table, command, *operation, outcome)?;
             }
         }
         // A repeated decision belongs to its own entry.
         if decision.log_index == at.log_index {
-            if let (Action::Acquire(_), Some(operation)) = (&command.action, command.operation) {
-                self.granted(command, operation.id, &decision.outcome)?;
+            if let (Action::Acquire(acquire), Some(operation)) =
+                (&command.action, command.operation)
+            {
+                self.on.insert(operation.id, resource_of(acquire));
+                self.granted(table, command, operation.id, &decision.outcome)?;
             }
             if let (
                 Action::Extend(extend),
@@ -75,8 +85,8 @@ impl World {
                 },
             ) = (&command.action, &decision.outcome)
             {
-                let expires_at_ms = self.table.now_ms() + expires_in_ms;
-                let grants = self.grants.values_mut();
+                let expires_at_ms = table.now_ms() + expires_in_ms;
+                let grants = self.known.values_mut();
                 let known = grants
                     .into_iter()
                     .find(|known| known.fencing_token == *fencing_token);
@@ -88,18 +98,24 @@ impl World {
                 known.extended = true;
             }
         }
-        self.compare_locks(command, decision)
+        self.compare_locks(table, command, decision)
     }
 
     /// A request was granted the lock: with the known grant, or with a new one after that has
     /// ended.
-    fn granted(&mut self, command: &Command, operation: OpId, outcome: &Outcome) -> TestCaseResult {
+    fn granted(
+        &mut self,
+        table: &LockTable,
+        command: &Command,
+        operation: OpId,
+        outcome: &Outcome,
+    ) -> TestCaseResult {
         let Outcome::Granted(granted) = outcome else {
             return Ok(());
         };
-        let now_ms = self.table.now_ms();
+        let now_ms = table.now_ms();
         if let Some(known) = self
-            .grants
+            .known
             .values_mut()
             .find(|known| known.fencing_token == granted.fencing_token)
         {
@@ -119,7 +135,7 @@ impl World {
         };
         let resource = &self.on[&operation];
         // One entry may end a lease, grant the next, and be the disconnect of that one.
-        if let Some(before) = self.grants.insert(resource.clone(), known) {
+        if let Some(before) = self.known.insert(resource.clone(), known) {
             prop_assert!(
                 before.is_released_by(command, resource) || before.expires_at_ms <= now_ms,
                 "two leases on one resource: {before:?} and {granted:?}"
@@ -129,14 +145,19 @@ impl World {
     }
 
     /// The table has exactly the known grants, until they expire or are released.
-    fn compare_locks(&mut self, command: &Command, decision: &Decision) -> TestCaseResult {
-        let now_ms = self.table.now_ms();
+    fn compare_locks(
+        &mut self,
+        table: &LockTable,
+        command: &Command,
+        decision: &Decision,
+    ) -> TestCaseResult {
+        let now_ms = table.now_ms();
         let mut held = 0;
         let disconnected =
             matches!(command.action, Action::Abandon(_)) && decision.outcome == Outcome::Done;
-        for (resource, known) in &self.grants {
+        for (resource, known) in &self.known {
             let is_released = known.is_released_by(command, resource);
-            match self.table.lock(resource) {
+            match table.lock(resource) {
                 Some(lock) => {
                     prop_assert!(
                         !(disconnected && is_released),
@@ -155,11 +176,11 @@ impl World {
                 ),
             }
         }
-        let free = |resource: &Resource| self.table.lock(resource).is_none();
-        prop_assert_eq!(held, self.table.live_leases());
-        let gone: Vec<_> = self.grants.keys().filter(|r| free(r)).cloned().collect();
+        let free = |resource: &Resource| table.lock(resource).is_none();
+        prop_assert_eq!(held, table.live_leases());
+        let gone: Vec<_> = self.known.keys().filter(|r| free(r)).cloned().collect();
         for resource in gone {
-            self.grants.remove(&resource);
+            self.known.remove(&resource);
         }
         Ok(())
     }

@@ -1,0 +1,93 @@
+//! Compares the table with the reference model after every entry.
+
+use evermind_checker::records::difference;
+use evermind_checker::spec::{Model, Step};
+use evermind_checker::stored::TableState;
+use evermind_histories::Mix;
+use evermind_lock::command::Action;
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
+use evermind_lock::table::LockTable;
+use proptest::prelude::*;
+use proptest::test_runner::TestCaseResult;
+
+use crate::history::{History, check, histories};
+
+/// Compares one history, and shows each action and its effects in the model to `inspect`.
+pub(crate) fn compare(
+    history: &History,
+    mut inspect: impl FnMut(&Action, &Step, &Model),
+) -> TestCaseResult {
+    let mut model = Model::new().with_budget(history.budget.expire, history.budget.command);
+    let reload_every = 20 + history.storage.index(180) as u64;
+    let table = history.play(|table, (at, command)| {
+        let index = at.log_index;
+        let mut events = Vec::new();
+        let decision = table.apply(at, command.clone(), &mut events);
+        let step = model.apply(at, Some(command.clone()));
+        inspect(&command.action, &step, &model);
+        prop_assert_eq!(step.decision, Some(decision), "decision of {}", index);
+        prop_assert_eq!(step.events, events, "events of {}", index);
+        let lock_events = take_lock_events(table);
+        prop_assert_eq!(step.lock_events, lock_events, "lock events of {}", index);
+        prop_assert_eq!(model.now_ms(), table.now_ms());
+        // An expired lease or wait has not been removed yet.
+        let is_behind = table.next_deadline_ms() == Some(table.now_ms());
+        prop_assert_eq!(model.is_behind(), is_behind, "backlog after {}", index);
+        if index.is_multiple_of(reload_every) {
+            compare_state(table, &model)?;
+            *table = history.reloaded(table);
+        }
+        Ok(())
+    })?;
+    compare_state(&table, &model)
+}
+
+/// Leaves out the data that only feeds statistics, which the model does not produce.
+fn take_lock_events(table: &mut LockTable) -> Vec<LockEvent> {
+    table
+        .take_lock_events()
+        .filter(|event| !matches!(event.change, LockChange::Used(_)))
+        .map(|event| LockEvent {
+            asked: AcquireParams::default(),
+            ..event
+        })
+        .collect()
+}
+
+fn compare_state(table: &LockTable, model: &Model) -> TestCaseResult {
+    let state = TableState::of(table, 0);
+    prop_assert_eq!(difference(&state.records, &model.records()), None);
+    prop_assert_eq!(state.held, model.held_locks());
+    Ok(())
+}
+
+fn agrees(history: &History) -> TestCaseResult {
+    compare(history, |_, _, _| {})
+}
+
+#[test]
+fn the_table_agrees_on_every_action() {
+    check(&histories(Mix::General), 160, agrees);
+}
+
+#[test]
+fn the_table_agrees_on_members() {
+    check(&histories(Mix::Members), 100, agrees);
+}
+
+#[test]
+fn the_table_agrees_in_a_crowd() {
+    check(&histories(Mix::SharedLock), 65, agrees);
+    check(&histories(Mix::Semaphore), 65, agrees);
+}
+
+#[test]
+fn the_table_agrees_on_logouts() {
+    check(&histories(Mix::Logouts), 25, agrees);
+}
+
+#[test]
+fn the_table_agrees_during_a_backlog() {
+    // These histories are several times longer.
+    check(&histories(Mix::Floods), 40, agrees);
+}

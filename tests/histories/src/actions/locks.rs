@@ -1,0 +1,195 @@
+//! Acquires, extends and releases, and the actions that follow up on an acquire.
+
+use evermind_lock::command::{
+    Acquire, Action, Attachment, Claim, Description, Extend, KeyId, Lifetime, LockKeys, LockMode,
+    OpId, Release, Resume,
+};
+use evermind_lock::limits::LEASE_MS_MAX;
+use evermind_lock::names::{Metadata, Owner};
+
+use super::idempotency;
+use crate::mix::Mix;
+use crate::names::{self, SEMAPHORE, SHARED_LOCK};
+use crate::step::Step;
+use crate::tenants::resource_of;
+
+pub(crate) fn acquire(step: &mut Step<'_>) -> Action {
+    Action::Acquire(new_acquire(step))
+}
+
+fn new_acquire(step: &mut Step<'_>) -> Acquire {
+    let claim = claim(step);
+    Acquire {
+        caller: step.caller(),
+        holder: step.holder(),
+        window_ms: step.choices.sample(match step.mix {
+            Mix::SharedLock | Mix::Semaphore => &[(1, 0..=0), (5, 1_000..=20_000)],
+            _ => &[(2, 0..=0), (5, 1..=3_000), (2, 3_000..=20_000)],
+        }),
+        retry_attempts: step.choices.sample_u32(&[(3, 0..=9), (1, 1_000..=1_000)]),
+        fifo: step.choices.percent(50),
+        // The holder is no part of the fingerprint: the client may have left out its uuid.
+        idempotency: idempotency::any(step, claim.keys.first()),
+        claim,
+    }
+}
+
+fn claim(step: &mut Step<'_>) -> Claim {
+    let key = step.key();
+    let lease_ms = step.choices.sample(match step.mix {
+        Mix::SharedLock | Mix::Semaphore => &[(1, 1..=4_000)],
+        Mix::Exclusive => &[(5, 1..=3_000), (1, LEASE_MS_MAX..=LEASE_MS_MAX)],
+        _ => &[
+            (2, 1..=4_000),
+            (1, 60_000..=60_000),
+            (1, LEASE_MS_MAX..=LEASE_MS_MAX),
+        ],
+    });
+    if step.mix == Mix::Exclusive || step.choices.percent(10) {
+        return Claim::exclusive(names::key(key), lease_ms);
+    }
+    let mode = match step.choices.distort(key) {
+        SHARED_LOCK if step.choices.percent(70) => LockMode::Shared,
+        SEMAPHORE if step.choices.percent(90) => LockMode::Permits {
+            permits: step.choices.sample_u32(&[(1, 1..=2)]),
+            limit: step.choices.sample_u32(&[(10, 3..=3), (1, 2..=2)]),
+        },
+        _ => LockMode::Exclusive,
+    };
+    let owner = step.choices.maybe(50, 0..=99);
+    Claim {
+        keys: keys(step, key),
+        mode,
+        lifetime: Lifetime::new(lease_ms, step.choices.percent(28).then(|| step.session())),
+        max_hold_ms: step
+            .choices
+            .maybe(25, lease_ms..=lease_ms.saturating_mul(2)),
+        lock_delay_ms: step.choices.maybe(33, 0..=lease_ms).unwrap_or(0),
+        description: Description {
+            owner: owner.and_then(|number| Owner::new(&format!("owner-{number}")).ok()),
+            metadata: Metadata::new("{}")
+                .ok()
+                .filter(|_| step.choices.percent(25)),
+        },
+    }
+}
+
+/// Returns `key`, or sometimes several keys.
+fn keys(step: &mut Step<'_>, key: u64) -> LockKeys {
+    if step.mix == Mix::Exclusive || step.choices.percent(80) {
+        return names::key(key).into();
+    }
+    let sets: [&[u64]; 4] = [&[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]];
+    names::keys(step.choices.pick(&sets).iter().copied())
+}
+
+/// Returns one of the last `count` acquires. If there is none, invents one under a used id.
+fn recent(step: &mut Step<'_>, count: usize) -> (OpId, Acquire) {
+    if step.log.acquires.is_empty() {
+        let id = OpId {
+            node: 1,
+            incarnation: 1,
+            sequence: 1,
+        };
+        return (id, new_acquire(step));
+    }
+    step.choices.recent(&step.log.acquires, count)
+}
+
+pub(crate) fn extend(step: &mut Step<'_>) -> Action {
+    let (caller, keys, holder) = if step.choices.percent(60) {
+        let (_, acquire) = recent(step, 4);
+        let first = acquire.claim.keys.first().clone().into();
+        let keys = step.choices.pick(&[first, acquire.claim.keys]);
+        (acquire.caller, keys, acquire.holder)
+    } else {
+        let key = step.key();
+        (step.caller(), keys(step, key), step.holder())
+    };
+    Action::Extend(Extend {
+        extend_by_ms: step.choices.sample(&[
+            (4, 1..=5_000),
+            // Around the time for which readers can keep a writer waiting.
+            (3, 50_000..=70_000),
+            (1, 1..=LEASE_MS_MAX),
+            (1, LEASE_MS_MAX - 1_000..=LEASE_MS_MAX),
+            (1, LEASE_MS_MAX..=LEASE_MS_MAX),
+        ]),
+        idempotency: idempotency::any(step, (keys.first(), &holder)),
+        caller,
+        keys,
+        holder,
+    })
+}
+
+pub(crate) fn release(step: &mut Step<'_>) -> Action {
+    let key = step.key();
+    let holder = step.holder();
+    let delayed_percent = if step.mix == Mix::Exclusive { 0 } else { 20 };
+    Action::Release(Release {
+        caller: step.caller(),
+        keys: keys(step, key),
+        after_ms: step.choices.maybe(delayed_percent, 1..=2_000).unwrap_or(0),
+        idempotency: idempotency::any(step, (key, &holder)),
+        holder,
+    })
+}
+
+/// Releases the first key of a recent acquire, perhaps with another API key.
+pub(crate) fn release_recent(step: &mut Step<'_>) -> Action {
+    let (_, acquire) = recent(step, 6);
+    let delays = [(1, 0..=0), (4, 1..=3_000), (1, u64::MAX..=u64::MAX)];
+    Action::Release(Release {
+        caller: step.choices.maybe(30, 6..=9).map_or(acquire.caller, KeyId),
+        keys: acquire.claim.keys.first().clone().into(),
+        holder: acquire.holder,
+        after_ms: step.choices.sample(&delays),
+        idempotency: idempotency::any(step, ()),
+    })
+}
+
+/// Repeats a recent acquire as a new request, sometimes as a downgrade.
+pub(crate) fn repeat(step: &mut Step<'_>) -> Action {
+    let (_, mut acquire) = recent(step, 6);
+    if step.choices.percent(15) {
+        acquire.claim.mode = LockMode::Shared;
+    }
+    let windows = [(1, 0..=0), (5, 1..=20_000), (1, 600_000..=600_000)];
+    acquire.window_ms = step.choices.sample(&windows);
+    acquire.idempotency = idempotency::any(step, ());
+    Action::Acquire(acquire)
+}
+
+/// Repeats a recent acquire as a client library does during a long wait.
+pub(crate) fn renew_wait(step: &mut Step<'_>) -> Action {
+    let (_, mut acquire) = recent(step, 3);
+    acquire.window_ms = 10_000;
+    acquire.idempotency = Some(idempotency::next_in_sequence(step));
+    Action::Acquire(acquire)
+}
+
+pub(crate) fn resume(step: &mut Step<'_>) -> Action {
+    Action::Resume(Resume {
+        acquire: recent(step, 8).1,
+        waited_ms: step.choices.number(0..=20_000),
+        attempts: step.choices.sample_u32(&[(1, 0..=7)]),
+    })
+}
+
+pub(crate) fn abandon(step: &mut Step<'_>) -> Action {
+    Action::Abandon(attachment(step))
+}
+
+pub(crate) fn reattach(step: &mut Step<'_>) -> Action {
+    Action::Reattach(attachment(step))
+}
+
+fn attachment(step: &mut Step<'_>) -> Attachment {
+    let count = step.choices.pick(&[6, 20]);
+    let (operation, acquire) = recent(step, count);
+    Attachment {
+        operation: step.forged_id().unwrap_or(operation),
+        resource: resource_of(&acquire),
+        holder: acquire.holder,
+    }
+}

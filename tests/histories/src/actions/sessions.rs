@@ -1,0 +1,35 @@
+//! A client's actions on its sessions.
+
+use evermind_lock::command::{Action, Description, KeyId, SessionCommand, SessionId, SessionStep};
+use evermind_lock::names::Owner;
+
+use super::idempotency;
+use crate::step::Step;
+
+pub(crate) fn command(caller: KeyId, id: SessionId, step: SessionStep) -> Action {
+    Action::Session(Box::new(SessionCommand { caller, id, step }))
+}
+
+pub(crate) fn open(step: &mut Step<'_>) -> Action {
+    let open = SessionStep::Open {
+        ttl_ms: step.choices.sample(&[(1, 1..=9_000), (1, 1..=60_000)]),
+        description: Description {
+            owner: Owner::new("a session")
+                .ok()
+                .filter(|_| step.choices.percent(70)),
+            metadata: None,
+        },
+        idempotency: idempotency::any(step, ()),
+    };
+    command(step.caller(), step.session(), open)
+}
+
+pub(crate) fn keep_or_close(step: &mut Step<'_>) -> Action {
+    let caller = step.caller();
+    let id = step.session();
+    match step.choices.within(0..=2) {
+        0 => command(caller, id, SessionStep::Close),
+        1 => command(caller, id, SessionStep::KeepAlive),
+        _ => Action::KeepSessions(vec![(caller, id), (step.caller(), step.session())]),
+    }
+}

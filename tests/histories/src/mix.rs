@@ -1,0 +1,24 @@
+//! The kinds of history.
+
+/// A kind of history: its actions, their frequencies, and the ranges of their values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mix {
+    /// Every action and option.
+    General,
+    /// Exclusive leases without options, under licences that change over months. Simple enough to
+    /// predict the grants and the usage from the outcomes alone.
+    Exclusive,
+    /// Many clients of one shared lock, within seconds.
+    SharedLock,
+    /// Many clients of one semaphore, within seconds.
+    Semaphore,
+    /// Floods of similar acquires by three tenants. Their grants and waits expire together, and
+    /// more requests arrive during the backlog.
+    Floods,
+    /// A new cluster, in which half of the steps concern members.
+    Members,
+    /// Console logouts, enough to reach their limit.
+    Logouts,
+    /// Every action as a malicious peer might send it, with forged ids and numbers of any size.
+    Hostile,
+}
