@@ -180,6 +180,7 @@ impl Acquisition {
                     return Ok(DetailedDecision { log_index, outcome, details: None });
                 }
             };
+            // An overdue acquire is cancelled. If it was queued, a late grant will be released.
             let left_queue = answer.is_none() && writer.cancel_acquire(id, &self.limit);
             let answer = answer.unwrap_or_else(|| operation.close(NodeError::Unknown));
             let had_no_effect = match &answer {
