@@ -10,17 +10,13 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::metrics::gauges::Gauges;
 use crate::server::cors::Origin;
 
-/// Options of the HTTP API: admin and metrics access, CORS, and the audit file.
+/// The options of the HTTP API that are fixed at its start. [`crate::App::reload`] sets the others.
 #[derive(Default)]
 pub struct Access {
-    /// The tokens that are accepted on the admin routes. `None` disables those routes.
-    pub admin: Option<AdminTokens>,
     /// The cluster secret, from which the key of the console's cookie is derived.
     pub cluster_secret: Option<Secret>,
     /// The file that receives one line before and one line after each administrative change.
     pub audit_file: Option<Arc<dyn AuditFile>>,
-    /// The access policy for `/metrics`.
-    pub metrics: MetricsAccess,
     /// Host-level values for `/metrics`, such as free disk space.
     pub gauges: Arc<Gauges>,
     /// The web origins that may make cross-origin (CORS) requests, except to the admin routes.

@@ -55,9 +55,6 @@ pub struct Limits {
     /// timeout the response is 504, or 503 for a read. The default, 11 s, is 1 s longer than the
     /// Raft layer's own timeout, which therefore normally expires first.
     pub answer_margin: Duration,
-    /// The rate limit and burst size of each licence, in requests per second. Extends and releases
-    /// have a separate limit: 10 times as high, and at least 100. `None` disables both limits.
-    pub licence_requests_per_second: Option<NonZeroU32>,
     /// A rate, in requests per second, that three separate limits use. For each client address, it
     /// limits requests with an unknown licence key or an invalid admin or metrics token. For each
     /// licence, it limits requests with the licence key, and also uses of the `force` permission.
@@ -80,7 +77,6 @@ impl Default for Limits {
             write_timeout: Duration::from_secs(10),
             half_close_grace: Duration::from_millis(100),
             answer_margin: Duration::from_secs(11),
-            licence_requests_per_second: None,
             address_requests_per_second: NonZeroU32::new(20).expect("20 is not 0"),
             last_request_timeout: Duration::from_millis(500),
             drain_timeout: Duration::from_secs(5),

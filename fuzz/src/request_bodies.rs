@@ -17,7 +17,7 @@ use std::net::IpAddr;
 
 use arbitrary::{Arbitrary, Unstructured};
 use axum::body::Body;
-use evermind_api::{Access, AdminTokens, App, Limits};
+use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
 use evermind_lock::command::Action;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt;
@@ -469,11 +469,12 @@ fn is_authorised(input: &Input<'_>, headers: &HeaderMap) -> bool {
 }
 
 async fn ask(backend: &Fake, request: Request<Body>) -> (StatusCode, HeaderMap, Vec<u8>) {
-    let access = Access {
-        admin: AdminTokens::parse(ADMIN_TOKEN).ok(),
-        ..Access::default()
-    };
-    let app = App::new(backend.clone(), Limits::default(), access);
+    let app = App::new(backend.clone(), Limits::default(), Access::default());
+    app.reload(
+        AdminTokens::parse(ADMIN_TOKEN).ok(),
+        MetricsAccess::Off,
+        None,
+    );
     let (head, mut body) = app
         .call(request, IpAddr::from([127, 0, 0, 1]))
         .await

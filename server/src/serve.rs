@@ -228,7 +228,6 @@ async fn serve(
         gauges,
         origins: config.cors_origins,
         advises: config.advises,
-        ..Access::default()
     };
     let limits = Limits {
         connections_max,

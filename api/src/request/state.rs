@@ -94,18 +94,12 @@ impl<B: Backend> AppState<B> {
             wall_ms,
             is_logged_out,
         );
-        let policy = Policy::default();
-        policy.set(
-            access.admin,
-            access.metrics,
-            limits.licence_requests_per_second,
-        );
         Self {
             events,
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),
-            policy: Arc::new(policy),
+            policy: Arc::default(),
             audit_file: access.audit_file,
             http_metrics: Arc::default(),
             gauges: access.gauges,

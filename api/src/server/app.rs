@@ -86,8 +86,12 @@ impl App {
         self
     }
 
-    /// Replaces [`Access::admin`], [`Access::metrics`] and [`Limits::licence_requests_per_second`].
-    /// The console logins and event streams of a removed admin token end.
+    /// Sets the options that can change while the node serves. Until the first call, the admin
+    /// routes and `/metrics` are disabled, and there is no rate limit.
+    ///
+    /// `admin` has the tokens of the admin routes. The console logins and event streams of a
+    /// removed token end. `licence_requests_per_second` is the rate and the burst size of each
+    /// licence; extends and releases have a separate limit, 10 times as high and at least 100.
     pub fn reload(
         &self,
         admin: Option<AdminTokens>,

@@ -26,11 +26,8 @@ fn release(key: &str) -> Value {
 }
 
 async fn with_metrics(answer: Answer) -> Server {
-    let access = Access {
-        metrics: MetricsAccess::Tokens(AdminTokens::parse(ADMIN_TOKEN).unwrap()),
-        ..Access::default()
-    };
-    Server::accessed_by(access, answer, Limits::default()).await
+    let metrics = MetricsAccess::Tokens(AdminTokens::parse(ADMIN_TOKEN).unwrap());
+    Server::start(answer).await.with_metrics(metrics)
 }
 
 async fn batch(server: &Server, operations: &[Value]) -> Vec<Value> {

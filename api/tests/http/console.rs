@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use evermind_api::{Access, AdminTokens, App, Limits};
+use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
 use serde_json::json;
 
 use crate::support::fake::Answer;
@@ -145,11 +145,8 @@ async fn another_node_accepts_a_login_while_its_token_is_valid() {
         (ADMIN_TOKEN, 200),
         ("0123456789abcdef-another-admin-token", 401),
     ] {
-        let access = Access {
-            admin: AdminTokens::parse(token).ok(),
-            ..Access::default()
-        };
-        let other = App::new(server.fake.clone(), Limits::default(), access);
+        let other = App::new(server.fake.clone(), Limits::default(), Access::default());
+        other.reload(AdminTokens::parse(token).ok(), MetricsAccess::Off, None);
         let request = http::Request::get("/admin/cluster")
             .header("host", "t")
             .header("x-evermind-console", "1")

@@ -172,11 +172,7 @@ async fn the_key_routes_are_limited_by_licence_and_unknown_keys_by_address() {
 
 #[tokio::test]
 async fn each_licence_has_the_configured_rate() {
-    let limits = Limits {
-        licence_requests_per_second: NonZeroU32::new(2),
-        ..Limits::default()
-    };
-    let server = Server::with(Answer::Grant, limits).await;
+    let server = Server::start(Answer::Grant).await.with_rate_limit(2);
     let mut statuses = Vec::new();
     for _ in 0..20 {
         statuses.push(server.post("/lock/acquire", r#"{"key":"k"}"#).await.status);

@@ -13,11 +13,11 @@ const TOKEN: &str = "fedcba9876543210fedcba9876543210";
 
 async fn serve(metrics: MetricsAccess, gauges: Arc<Gauges>) -> Server {
     let access = Access {
-        metrics,
         gauges,
         ..Access::default()
     };
-    Server::accessed_by(access, Answer::Grant, Limits::default()).await
+    let server = Server::accessed_by(access, Answer::Grant, Limits::default()).await;
+    server.with_metrics(metrics)
 }
 
 async fn scrape(server: &Server, token: &str) -> Reply {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use evermind_api::{Access, AdminTokens, App, Limits};
+use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
 use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
 use evermind_raft::node::{Environment, JoinConfig, LogKept, Node, NodeConfig, Timing, Waiting};
@@ -235,14 +235,11 @@ impl Machine {
             }
         };
         process.seen().node = Some(node.clone());
-        let access = Access {
-            admin,
-            ..Access::default()
-        };
         // The seeds in `mutants.toml` were recorded with this draw. Without it, every later random
         // number would differ. Remove it when they are recorded again.
         let _ = getrandom::fill(&mut [0; 4]);
-        let app = App::new(node.clone(), Limits::default(), access);
+        let app = App::new(node.clone(), Limits::default(), Access::default());
+        app.reload(admin, MetricsAccess::Off, None);
         tokio::select! {
             biased;
             reason = node.stopped() => Ended::Stopped(reason.to_string()),

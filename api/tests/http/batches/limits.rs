@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use evermind_api::{Access, App, Limits};
+use evermind_api::{Access, App, Limits, MetricsAccess};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
@@ -12,11 +12,9 @@ use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::Server;
 
 async fn rate_limited(per_second: u32) -> Server {
-    let limits = Limits {
-        licence_requests_per_second: NonZeroU32::new(per_second),
-        ..Limits::default()
-    };
-    Server::with(Answer::Grant, limits).await
+    Server::start(Answer::Grant)
+        .await
+        .with_rate_limit(per_second)
 }
 
 fn app(fake: Fake) -> App {
@@ -74,11 +72,8 @@ async fn a_batch_that_the_rate_limit_refuses_entirely_gets_one_error() {
 async fn the_rate_limit_counts_batches_whose_operations_are_never_read() {
     let fake = Fake::new(Answer::Grant);
     fake.expire_licences();
-    let limits = Limits {
-        licence_requests_per_second: NonZeroU32::new(1),
-        ..Limits::default()
-    };
-    let app = App::new(fake, limits, Access::default());
+    let app = app(fake);
+    app.reload(None, MetricsAccess::Off, NonZeroU32::new(1));
     for _ in 0..5_000 {
         let status = unwritten(&app, API_KEY, &[]).await.status();
         if status != 403 {

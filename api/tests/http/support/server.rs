@@ -1,10 +1,11 @@
 //! A server on a free loopback port, and a client that writes raw bytes.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, serve};
+use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, MetricsAccess, serve};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::Action;
 use evermind_lock::outcome::{Outcome, Refusal};
@@ -28,9 +29,14 @@ pub(crate) const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 /// The timeout for every wait in these tests.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+fn admin_tokens() -> Option<AdminTokens> {
+    AdminTokens::parse(ADMIN_TOKEN).ok()
+}
+
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     pub(crate) fake: Fake,
+    app: App,
     shutdown: Option<oneshot::Sender<()>>,
     serving: JoinHandle<()>,
 }
@@ -101,20 +107,30 @@ impl Server {
         rustix::net::sockopt::set_socket_send_buffer_size(&listener, 4 * 1024).unwrap();
         let address = listener.local_addr().unwrap();
         let (shutdown, wanted) = oneshot::channel();
-        let access = Access {
-            admin: Some(AdminTokens::parse(ADMIN_TOKEN).unwrap()),
-            ..access
-        };
         let app = App::new(fake.clone(), limits, access);
-        let serving = tokio::spawn(serve(listener, app, async move {
+        app.reload(admin_tokens(), MetricsAccess::Off, None);
+        let serving = tokio::spawn(serve(listener, app.clone(), async move {
             let _ = wanted.await;
         }));
         Self {
             address,
             fake,
+            app,
             shutdown: Some(shutdown),
             serving,
         }
+    }
+
+    pub(crate) fn with_metrics(self, metrics: MetricsAccess) -> Self {
+        self.app.reload(admin_tokens(), metrics, None);
+        self
+    }
+
+    /// Limits each licence to `per_second` requests. 0 means no limit.
+    pub(crate) fn with_rate_limit(self, per_second: u32) -> Self {
+        let rate = NonZeroU32::new(per_second);
+        self.app.reload(admin_tokens(), MetricsAccess::Off, rate);
+        self
     }
 
     pub(crate) fn begin_shutdown(&mut self) {

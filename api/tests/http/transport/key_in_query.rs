@@ -151,12 +151,13 @@ async fn the_rate_limits_apply() {
         address_requests_per_second: NonZeroU32::MIN,
         ..Limits::default()
     };
-    let any = Limits {
-        licence_requests_per_second: Some(NonZeroU32::MIN),
-        ..Limits::default()
-    };
-    for (limits, skipped, subject) in [(of_changes, 2, "forced changes"), (any, 0, "excluding")] {
+    let cases = [
+        (of_changes, 0, 2, "forced changes"),
+        (Limits::default(), 1, 0, "excluding"),
+    ];
+    for (limits, per_second, skipped, subject) in cases {
         let server = Server::with(Answer::Apply, limits).await;
+        let server = server.with_rate_limit(per_second);
         server
             .fake
             .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
