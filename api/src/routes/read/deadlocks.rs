@@ -164,7 +164,7 @@ async fn catch_up<B: Backend>(
     respond::read_table(state, consistency, |_| ()).await
 }
 
-/// Reads this node's table as one step of the time share of `payer`.
+/// Reads this node's table as one step of the time budget of `payer`.
 async fn search<B: Backend, T>(
     state: &AppState<B>,
     payer: Option<&IdentityId>,
