@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
-use crate::share::Share;
 use crate::string_enum::string_enum;
 
 string_enum! {
@@ -124,7 +124,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
     /// The time of the event on the cluster's replicated clock, in ms. This is not a wall-clock
     /// time: only differences are meaningful.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -151,7 +151,7 @@ impl<S, M> LockEvent<S, M> {
             held_ms: None,
             owner: None,
             metadata: None,
-            share: Share::default(),
+            share: LockMode::default(),
             cluster_ms: None,
             status: None,
         }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::events::EndReason;
-use crate::share::Share;
+use crate::lock_mode::LockMode;
 
 /// One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
 /// that end in `Ms` are cluster times, like `clusterMs` of an event.
@@ -28,7 +28,7 @@ pub struct HistoryRecord {
     pub ticket: Option<u64>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
     /// The wall-clock time of the record's earliest cluster time, in RFC 3339 format.
     pub started_at: String,
     /// The time at which the request joined the queue. Set together with `ticket`.

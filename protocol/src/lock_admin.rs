@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
-use crate::share::Share;
 
 /// A request waiting for a lock. The waiter's uuid is secret and is never included.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct WaiterInfo<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
     /// Set for a multi-key request: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
@@ -81,7 +81,7 @@ pub struct WaitParty {
     pub owner: Option<String>,
     /// The lock mode or the number of semaphore permits.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
 }
 
 /// An edge of the wait-for graph: `waiter` waits for the lock `key`, and `blocker` is in its way.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::lock_mode::Mode;
 use crate::metadata::Metadata;
-use crate::share::Mode;
 use crate::wait::Wait;
 
 /// A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
-use crate::share::Share;
 
 /// The parameters of an acquire, with defaults filled in. Absent from `invalid_request` errors.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
     pub owner: Option<O>,
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
     /// The maximum hold time in ms, if the request had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
@@ -180,7 +180,7 @@ pub struct LockInfo<S = String, M = Metadata> {
     pub metadata: Option<M>,
     /// The mode of a shared lock, or the total number of permits held on a semaphore.
     #[serde(flatten)]
-    pub share: Share,
+    pub share: LockMode,
     /// Set for a multi-key lock: its keys, except those outside the prefix of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]

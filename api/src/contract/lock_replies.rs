@@ -31,8 +31,8 @@ fn key_names<'a>(keys: &'a KeySet, prefix: &str) -> Vec<&'a str> {
     names.filter(|name| name.starts_with(prefix)).collect()
 }
 
-pub(crate) fn share_fields(share: LockMode) -> protocol::Share {
-    protocol::Share {
+pub(crate) fn share_fields(share: LockMode) -> protocol::LockMode {
+    protocol::LockMode {
         mode: (share == LockMode::Shared).then_some(Mode::Shared),
         permits: share.limit().map(|_| share.permits()),
         limit: share.limit(),

@@ -24,7 +24,7 @@ fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
     whole.description = parts.description;
     for part in parts.items {
         let part = match part {
-            RefOr::Ref(_) => protocol::Share::schema(),
+            RefOr::Ref(_) => protocol::LockMode::schema(),
             part @ RefOr::T(_) => part,
         };
         if let RefOr::T(Schema::Object(part)) = part {
