@@ -6,8 +6,8 @@
 //! No call fails because it was batched: without a usable result, it is repeated as a single
 //! request under its number.
 
+mod call_queue;
 mod codec;
-mod lane;
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -18,8 +18,8 @@ use evermind_protocol::{BODY_BYTES_MAX, BatchOp, STATUS_QUEUED};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
+use self::call_queue::{CallQueue, Drain, Slot};
 use self::codec::BatchBody;
-use self::lane::{Drain, Lane, Slot};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -41,9 +41,9 @@ pub(crate) struct Batcher {
     endpoint: Endpoint,
     /// A batch is answered when its slowest operation is decided. So acquires, which a node admits
     /// last, and keep-alives, which it delays by up to 25 ms, do not share a batch with others.
-    acquires: Arc<Lane<Entry>>,
-    keep_alives: Arc<Lane<Entry>>,
-    extends_and_releases: Arc<Lane<Entry>>,
+    acquires: Arc<CallQueue<Entry>>,
+    keep_alives: Arc<CallQueue<Entry>>,
+    extends_and_releases: Arc<CallQueue<Entry>>,
     paused_until: Mutex<Option<Moment>>,
     singles: Semaphore,
 }
@@ -67,9 +67,9 @@ impl Batcher {
     pub(crate) fn new(endpoint: Endpoint) -> Arc<Self> {
         Arc::new(Self {
             endpoint,
-            acquires: Lane::new(),
-            keep_alives: Lane::new(),
-            extends_and_releases: Lane::new(),
+            acquires: CallQueue::new(),
+            keep_alives: CallQueue::new(),
+            extends_and_releases: CallQueue::new(),
             paused_until: Mutex::new(None),
             singles: Semaphore::new(SINGLES_MAX),
         })
@@ -111,7 +111,7 @@ impl Batcher {
                 pinned: pinned.filter(|_| op == BatchOp::Acquire).cloned(),
                 outcome,
             };
-            if let Some(drain) = self.lane(op).push(entry) {
+            if let Some(drain) = self.queue(op).push(entry) {
                 tokio::spawn(Arc::clone(self).drain(Arc::clone(transport), drain));
             }
             let Ok(outcome) = tokio::time::timeout(timeout, receiver).await else {
@@ -144,7 +144,7 @@ impl Batcher {
         call.is_hedge || (self.paused_until.lock()).is_some_and(|until| Moment::now() < until)
     }
 
-    fn lane(&self, op: BatchOp) -> &Arc<Lane<Entry>> {
+    fn queue(&self, op: BatchOp) -> &Arc<CallQueue<Entry>> {
         match op {
             BatchOp::Acquire => &self.acquires,
             BatchOp::KeepAlive => &self.keep_alives,

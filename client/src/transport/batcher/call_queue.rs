@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// While this many requests of a lane are in flight, further calls wait and share the next request.
+/// While this many requests are in flight, further calls wait and share the next request.
 const IN_FLIGHT_MAX: usize = 4;
 /// A request of this age no longer counts as in flight, so it holds no call back. Its node may be
 /// frozen or far away, or the request may be waiting for a lock.
@@ -17,12 +17,12 @@ const STALLED_AFTER: Duration = Duration::from_millis(10);
 const TURNS_MAX: usize = 4;
 
 /// A queue of calls of type `T` to one node. While the queue is not empty, it has one [`Drain`].
-pub(super) struct Lane<T> {
-    queue: Mutex<Queue<T>>,
+pub(super) struct CallQueue<T> {
+    state: Mutex<State<T>>,
     requests: Arc<Requests>,
 }
 
-struct Queue<T> {
+struct State<T> {
     calls: VecDeque<T>,
     has_drain: bool,
 }
@@ -34,10 +34,10 @@ struct Requests {
     finished: Notify,
 }
 
-impl<T> Lane<T> {
+impl<T> CallQueue<T> {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
-            queue: Mutex::new(Queue {
+            state: Mutex::new(State {
                 calls: VecDeque::new(),
                 has_drain: false,
             }),
@@ -45,16 +45,16 @@ impl<T> Lane<T> {
         })
     }
 
-    /// Queues a call. Returns a drain, which the caller must run, unless the lane has one already.
+    /// Queues a call. Returns a drain, which the caller must run, unless the queue has one already.
     pub(super) fn push(self: &Arc<Self>, call: T) -> Option<Drain<T>> {
-        let mut queue = self.queue.lock();
-        queue.calls.push_back(call);
-        let has_drain = std::mem::replace(&mut queue.has_drain, true);
+        let mut state = self.state.lock();
+        state.calls.push_back(call);
+        let has_drain = std::mem::replace(&mut state.has_drain, true);
         (!has_drain).then(|| Drain(Some(Arc::clone(self))))
     }
 
     fn len(&self) -> usize {
-        self.queue.lock().calls.len()
+        self.state.lock().calls.len()
     }
 }
 
@@ -68,8 +68,8 @@ impl Requests {
     }
 }
 
-/// The right to take calls from a lane, until the lane is empty.
-pub(super) struct Drain<T>(Option<Arc<Lane<T>>>);
+/// The right to take calls from a queue, until the queue is empty.
+pub(super) struct Drain<T>(Option<Arc<CallQueue<T>>>);
 
 impl<T> Drain<T> {
     /// Waits until the next request is due, and lets `take` remove its calls from the queue.
@@ -78,28 +78,28 @@ impl<T> Drain<T> {
         &mut self,
         take: impl FnOnce(&mut VecDeque<T>) -> R,
     ) -> Option<(R, Slot)> {
-        let lane = self.0.as_ref()?;
-        while let Some(until) = lane.requests.full_until() {
-            let _ = timeout_at(until, lane.requests.finished.notified()).await;
+        let queue = self.0.as_ref()?;
+        while let Some(until) = queue.requests.full_until() {
+            let _ = timeout_at(until, queue.requests.finished.notified()).await;
         }
         // Let the tasks that are ready make their calls, such as the callers of the last batch.
         for _ in 0..TURNS_MAX {
-            let before = lane.len();
+            let before = queue.len();
             tokio::task::yield_now().await;
-            if lane.len() == before {
+            if queue.len() == before {
                 break;
             }
         }
         let slot = Slot {
-            requests: Arc::clone(&lane.requests),
+            requests: Arc::clone(&queue.requests),
             started: Instant::now(),
         };
-        lane.requests.started.lock().push(slot.started);
-        let mut queue = lane.queue.lock();
-        let taken = take(&mut queue.calls);
-        if queue.calls.is_empty() {
-            queue.has_drain = false;
-            drop(queue);
+        queue.requests.started.lock().push(slot.started);
+        let mut state = queue.state.lock();
+        let taken = take(&mut state.calls);
+        if state.calls.is_empty() {
+            state.has_drain = false;
+            drop(state);
             self.0 = None;
         }
         Some((taken, slot))
@@ -107,12 +107,12 @@ impl<T> Drain<T> {
 }
 
 impl<T> Drop for Drain<T> {
-    /// Drops the queued calls if the runtime shuts down, so that another runtime can use the lane.
+    /// Drops the queued calls if the runtime shuts down, so that another runtime can use the queue.
     fn drop(&mut self) {
-        if let Some(lane) = &self.0 {
-            let mut queue = lane.queue.lock();
-            queue.calls.clear();
-            queue.has_drain = false;
+        if let Some(queue) = &self.0 {
+            let mut state = queue.state.lock();
+            state.calls.clear();
+            state.has_drain = false;
         }
     }
 }
@@ -139,27 +139,27 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn calls_wait_for_a_full_lane_only_until_a_request_has_stalled() {
-        let lane = Lane::new();
+    async fn calls_wait_for_a_full_queue_only_until_a_request_has_stalled() {
+        let queue = CallQueue::new();
         let start = Instant::now();
         let mut slots = Vec::new();
         for call in 0..IN_FLIGHT_MAX {
-            slots.push(lane.push(call).unwrap().next(std::mem::take).await);
+            slots.push(queue.push(call).unwrap().next(std::mem::take).await);
         }
-        let mut drain = lane.push(7).unwrap();
-        assert!(lane.push(8).is_none());
+        let mut drain = queue.push(7).unwrap();
+        assert!(queue.push(8).is_none());
         assert_eq!(drain.next(std::mem::take).await.unwrap().0, [7, 8]);
         assert!(start.elapsed() >= STALLED_AFTER);
         assert!(drain.next(std::mem::take).await.is_none());
         slots.clear();
-        assert!(lane.requests.started.lock().is_empty());
+        assert!(queue.requests.started.lock().is_empty());
     }
 
     #[test]
-    fn a_lane_gets_a_new_drain_if_its_drain_is_dropped() {
-        let lane = Lane::new();
-        drop(lane.push(1));
-        assert_eq!(lane.len(), 0);
-        assert!(lane.push(2).is_some());
+    fn a_queue_gets_a_new_drain_if_its_drain_is_dropped() {
+        let queue = CallQueue::new();
+        drop(queue.push(1));
+        assert_eq!(queue.len(), 0);
+        assert!(queue.push(2).is_some());
     }
 }
