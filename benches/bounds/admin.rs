@@ -136,8 +136,8 @@ pub(crate) fn bootstrap_cluster(_: &mut World) -> Action {
 }
 
 fn members(w: &mut World) {
-    let bootstrap = bootstrap_cluster(w);
-    w.must(bootstrap);
+    let initialize = initialize_cluster(w);
+    w.must(initialize);
     for node in 1..=LAST_NODE {
         w.must(report(node));
         w.must(Action::ReserveNode { token: node });

@@ -61,9 +61,9 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
             hash,
             terms,
         } => {
-            let cluster_version = state.cluster_version();
-            let created =
-                (state.accounts).create_key(&licence, hash, terms, cluster_version, state.wall_ms);
+            let created = state
+                .accounts
+                .create_key(&licence, hash, terms, state.wall_ms);
             return created.map(Outcome::ApiKeyCreated);
         }
         Action::BeginAudit(entry) => {
@@ -97,15 +97,11 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::AdmitName { name, role } => state.cluster.admit(name, role)?,
         Action::NameMember { node, name } => state.cluster.name(node, name)?,
         Action::Initialize(initial) => initialize(t, initial),
-        Action::Bootstrap {
-            global_prefix,
-            initial_members,
-        } => state.cluster.bootstrap(global_prefix, initial_members),
         Action::Abandon(attachment) => abandon::run(t, &attachment),
         Action::Reattach(attachment) => reattach::run(t, &attachment),
         Action::DetachNode { node, incarnation } => detach_node::run(t, node, incarnation),
-        // Every entry removes expired leases and waits. This one only has a larger budget.
-        Action::Expire => {}
+        // Every entry removes expired leases and waits. `Expire` only has a larger budget.
+        Action::Expire | Action::Bootstrap { .. } => {}
     }
     Ok(Outcome::Done)
 }
@@ -118,7 +114,7 @@ fn initialize(t: &mut Transition<'_>, initial: Initialize) {
     }
     state.locks.skip_tokens(initial.first_token);
     let first_token = state.locks.next_token();
-    (state.cluster).initialize(
+    state.cluster.initialize(
         initial.global_prefix,
         initial.members,
         first_token,

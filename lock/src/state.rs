@@ -23,7 +23,7 @@ use logouts::LogoutLists;
 use sessions::Sessions;
 
 use crate::claim::LockMode;
-use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
+use crate::cluster_version::ClusterVersion;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
@@ -256,20 +256,18 @@ impl State {
     }
 
     /// Returns `true` if a node has waiting requests that prevent its removal from the cluster.
-    /// From cluster version 2, disconnected requests are ignored, because a client could otherwise
-    /// block the removal indefinitely.
+    /// Disconnected requests are ignored, because a client could otherwise block the removal
+    /// indefinitely.
     pub(crate) fn has_requests_of(&self, node: NodeId) -> bool {
         self.attachments.has_attached_of(node)
-            || self.cluster_version() < CLUSTER_VERSION_2 && self.attachments.has_detached_of(node)
     }
 
     /// Returns `true` if an acquire is still queued although its client has reported that it no
-    /// longer awaits the response. Always `false` in cluster version 1, which leaves such acquires
-    /// queued.
+    /// longer awaits the response.
     #[inline]
     pub(crate) fn has_settled_waits(&self) -> bool {
         crate::mutant!(SettledWaitGranted: return false);
-        self.requests.clients.has_settled_waits() && self.cluster_version() >= CLUSTER_VERSION_2
+        self.requests.clients.has_settled_waits()
     }
 
     /// Returns the cluster time after which a grant expires, in ms.

@@ -13,7 +13,7 @@ use bincode::de::read::{Reader as _, SliceReader};
 use bincode::de::{BorrowDecode as _, Decoder as _, DecoderImpl};
 use bincode::error::DecodeError;
 use bincode::serde::BorrowCompat;
-use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
+use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_MAX};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -105,7 +105,7 @@ fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<
 /// # Panics
 /// If bincode cannot encode the value, which never happens for Evermind's stored types.
 pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    encode_at(CLUSTER_VERSION_MIN, value, out);
+    encode_at(CLUSTER_VERSION_1, value, out);
 }
 
 /// Appends the encoding of `value` to `out`, tagged as requiring `cluster_version` or later.
@@ -127,7 +127,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     const DECODED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
     let (byte, body) = bytes.split_first().ok_or(CodecError::Empty)?;
-    if supported_version(*byte)? < CLUSTER_VERSION_MIN {
+    if supported_version(*byte)? < CLUSTER_VERSION_1 {
         return Err(DecodeError::Other("invalid version byte").into());
     }
     let mut decoder = DecoderImpl::new(SliceReader::new(body), config::<DECODED_BYTES_MAX>(), ());

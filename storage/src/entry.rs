@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
+use evermind_lock::cluster_version::CLUSTER_VERSION_1;
 use evermind_lock::command::Action;
 use openraft::{EmptyNode, EntryPayload, Membership};
 use serde::de::Error as _;
@@ -198,13 +198,13 @@ enum PayloadRef<'a> {
 /// Appends the encoding of an entry to `out`.
 pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     let LogIdRecord { term, index } = entry.log_id.into();
-    let mut cluster_version = CLUSTER_VERSION_MIN;
+    let mut cluster_version = CLUSTER_VERSION_1;
     let payload = match &entry.payload {
         EntryPayload::Blank => PayloadRef::Blank,
         EntryPayload::Normal(proposal) => {
             cluster_version = match &proposal.command.action {
                 // Later entries follow the rules of that version, even in the layouts of version 1.
-                Action::RaiseClusterVersion(raised) => CLUSTER_VERSION_MIN.max(*raised),
+                Action::RaiseClusterVersion(raised) => CLUSTER_VERSION_1.max(*raised),
                 action => action.cluster_version(),
             };
             PayloadRef::Normal(proposal)

@@ -1,7 +1,7 @@
 //! The routes for the bootstrap, the first API key and the admitted names.
 
 use evermind_api::{AdminTokens, serve_starting};
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, InitialMember, Initialize};
 use evermind_raft::node::Waiting;
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
@@ -66,10 +66,20 @@ async fn the_first_key_is_added_once_and_stays_deleted() {
 #[tokio::test]
 async fn a_name_is_validated_admitted_and_audited() {
     let server = Server::upgraded().await;
-    server.fake.apply(Action::Bootstrap {
+    server.fake.apply(Action::Initialize(Initialize {
+        cluster_version: 2,
         global_prefix: "Evermind".into(),
-        initial_members: [1].into(),
-    });
+        members: [(
+            1,
+            InitialMember {
+                name: None,
+                peer: String::new(),
+            },
+        )]
+        .into(),
+        first_token: 1,
+        hold_off_ms: 0,
+    }));
     let change = async |name: &str, role: &str| {
         let (path, body) = (
             format!("/admin/cluster/names/{name}"),

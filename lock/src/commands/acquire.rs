@@ -4,7 +4,6 @@ use super::attach::attach;
 use super::classify::{Case, classify};
 use super::idempotency::{authorize, look_up};
 use super::request::{Progress, Request};
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::command::{Acquire, Description, LockMode};
 use crate::ids::OpId;
 use crate::limits::{CLAIMS_PER_SESSION_MAX, HOLDING_BYTES, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
@@ -143,10 +142,9 @@ fn look_up_current(
 /// Runs the checks and the cleanup that precede both a new acquire and a retry.
 #[inline]
 fn prepare(t: &mut Transition<'_>, resource: &Resource, acquire: &Acquire) -> Result<(), Refusal> {
-    if t.state.cluster_version() >= CLUSTER_VERSION_2 {
-        // Also for a holder: it may have released the lock since the backup, and reused its uuid.
-        t.state.hold_off.check(t.now_ms())?;
-    }
+    // After a restore, clients may still hold locks that the backup does not contain. A holder is
+    // refused too: it may have released the lock since the backup, and reused its uuid.
+    t.state.hold_off.check(t.now_ms())?;
     if t.state.has_settled_waits() {
         // A request that renews a wait may have abandoned the previous one, which makes room.
         t.expire_due_wait_of(resource, &acquire.holder);
@@ -166,15 +164,16 @@ fn confirm(
     granted: Granted,
     downgrades: bool,
 ) -> Result<Outcome, Refusal> {
-    let (resource, acquire, cluster_version) = (
-        &request.resource,
-        request.acquire,
-        t.state.cluster_version(),
-    );
-    (t.state.accounts).check_quota(request.bill, t.state.wall_ms)?;
+    let resource = &request.resource;
+    let acquire = request.acquire;
+    t.state
+        .accounts
+        .check_quota(request.bill, t.state.wall_ms)?;
     if downgrades
-        && let Some(limit) =
-            (t.state.locks).byte_limit(resource, &acquire.claim, HOLDING_BYTES, cluster_version)
+        && let Some(limit) = t
+            .state
+            .locks
+            .byte_limit(resource, &acquire.claim, HOLDING_BYTES)
     {
         return Err(Refusal::LimitReached(limit));
     }
@@ -194,8 +193,7 @@ fn confirm(
 fn grant(t: &mut Transition<'_>, request: &Request<'_>) -> Result<Outcome, Refusal> {
     let resource = &request.resource;
     let (lease_ms, description) = admit(t.state, request)?;
-    let limit =
-        (t.state.locks).grant_limit(resource, &request.acquire.claim, t.state.cluster_version());
+    let limit = t.state.locks.grant_limit(resource, &request.acquire.claim);
     begin(t, request, limit, &description)?;
     let waiter = request.waiter(t, lease_ms);
     let grant = t.grant(resource, &waiter, None, Some(request.operation));
@@ -219,7 +217,7 @@ fn wait(
         }
         return Err(request.refuse(t));
     }
-    let limit = (t.state.locks).waiter_limit(resource, queue_len, claim, t.state.cluster_version());
+    let limit = t.state.locks.waiter_limit(resource, queue_len, claim);
     begin(t, request, limit, &description)?;
     t.join(resource, waiter);
     Ok(Outcome::Queued)
@@ -232,7 +230,9 @@ fn wait(
 fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Refusal> {
     let claim = &request.acquire.claim;
     let admitted = if let Some(id) = claim.lifetime.session() {
-        let session = (state.sessions).usable(id, &request.resource.identity, state.now_ms)?;
+        let session = state
+            .sessions
+            .usable(id, &request.resource.identity, state.now_ms)?;
         if state.sessions.claim_count(id) >= CLAIMS_PER_SESSION_MAX {
             return Err(Refusal::LimitReached(Limit::ClaimsPerSession));
         }

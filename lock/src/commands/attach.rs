@@ -34,7 +34,7 @@ pub(super) fn attach(
     } else if new_name.is_some() && waiter.names.len() >= IDEMPOTENCY_KEYS_PER_WAITER_MAX {
         Some(Limit::IdempotencyKeysPerWaiter)
     } else if is_free {
-        locks.lease_limit(&request.resource, key_count, t.state.cluster_version())
+        locks.lease_limit(&request.resource, key_count)
     } else {
         None
     };
@@ -46,7 +46,9 @@ pub(super) fn attach(
     //    continues.
     let progress = request.progress;
     if !is_retry && acquire.window_ms <= progress.waited_ms && !is_free {
-        (t.state.accounts).check_quota(request.bill, t.state.wall_ms)?;
+        t.state
+            .accounts
+            .check_quota(request.bill, t.state.wall_ms)?;
         return Err(request.refuse(t));
     }
 

@@ -33,8 +33,6 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     {
         return already_holds(state, request, lock, grant);
     }
-    // After a restore, clients may still hold locks that the backup does not contain.
-    state.hold_off.check(state.now_ms)?;
     if let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) {
         let options = waiter.options();
         let is_same = (options.mode, options.lock_delay_ms) == (claim.mode, claim.lock_delay_ms)

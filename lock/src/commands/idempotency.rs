@@ -61,19 +61,14 @@ pub(super) fn look_up(
     let Some(idempotency) = idempotency else {
         return Ok(Lookup::New(None));
     };
-    let (cluster_version, now_ms) = (t.state.cluster_version(), t.now_ms());
+    let now_ms = t.now_ms();
     let scope = (&caller.identity, caller.prefix.as_ref());
     let is_capped = caller.has_quota
-        && cluster_version >= CLUSTER_VERSION_3
+        && t.state.cluster_version() >= CLUSTER_VERSION_3
         && is_capped(t.state, caller, operation, claim);
-    (t.state.requests).look_up(
-        scope,
-        operation,
-        idempotency,
-        is_capped,
-        cluster_version,
-        now_ms,
-    )
+    t.state
+        .requests
+        .look_up(scope, operation, idempotency, is_capped, now_ms)
 }
 
 pub(super) struct HolderRequest<'a> {
@@ -102,7 +97,9 @@ pub(super) fn run_once(
     let claim = Some((&resource, request.holder));
     let lookup = look_up(t, &caller, request.kind, claim, idempotency)?;
     let run = |t: &mut Transition<'_>| {
-        if (t.state).has_other_keys(&resource, request.holder, request.keys) {
+        if t.state
+            .has_other_keys(&resource, request.holder, request.keys)
+        {
             return Err(Refusal::NotOwner);
         }
         run(t, &resource)

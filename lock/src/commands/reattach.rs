@@ -32,7 +32,7 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
         || (is_free
             && state
                 .locks
-                .lease_limit(resource, waiter.key_count(), state.cluster_version())
+                .lease_limit(resource, waiter.key_count())
                 .is_some())
     {
         return;

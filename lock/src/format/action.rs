@@ -10,7 +10,7 @@ use super::next;
 use super::options::Options;
 use crate::claim::{Claim, ClaimOptions, Lifetime};
 use crate::cluster_version::{
-    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_MIN, ClusterVersion,
+    CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3, ClusterVersion,
 };
 use crate::command::{Acquire, Action, Extend, Initialize, Release, Resume};
 use crate::key_set::{KeySet, LockKeys};
@@ -119,7 +119,7 @@ impl Action {
         if needs_version_2 {
             CLUSTER_VERSION_2
         } else {
-            CLUSTER_VERSION_MIN
+            CLUSTER_VERSION_1
         }
     }
 }

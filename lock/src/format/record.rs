@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::next;
 use crate::audit::AuditEvent;
 use crate::cluster_version::{
-    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_MIN, ClusterVersion,
+    CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3, ClusterVersion,
 };
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
@@ -82,7 +82,7 @@ impl RecordKey {
         match self {
             Self::IdempotencyDigest(_) | Self::Roster => CLUSTER_VERSION_2,
             Self::Lineage | Self::Logouts(_) => CLUSTER_VERSION_3,
-            _ => CLUSTER_VERSION_MIN,
+            _ => CLUSTER_VERSION_1,
         }
     }
 }
@@ -137,7 +137,7 @@ impl Record {
             | Self::PinnedLimit(_)
             | Self::Roster(_) => CLUSTER_VERSION_2,
             Self::Lineage(_) | Self::Logouts(_) => CLUSTER_VERSION_3,
-            _ => CLUSTER_VERSION_MIN,
+            _ => CLUSTER_VERSION_1,
         }
     }
 }

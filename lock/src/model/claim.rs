@@ -139,7 +139,7 @@ impl Claim {
     }
 
     /// Returns `true` for an exclusive lease on one key, without further options, owner label or
-    /// metadata. Cluster version 1 supports only such requests.
+    /// metadata. Such a request has a shorter layout.
     #[inline]
     pub fn is_plain(&self) -> bool {
         !self.has_options() && self.description.is_empty()

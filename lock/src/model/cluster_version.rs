@@ -1,15 +1,15 @@
 //! The cluster version, which decides the actions and records that the log may contain. The API,
 //! the metrics and the command line call it `level`.
 //!
-//! Different releases run side by side during a rolling upgrade. Each supports every cluster
-//! version up to its own. An action of a higher version enters the log only after every member
-//! supports that version and the operator has raised it with
-//! [`crate::command::Action::RaiseClusterVersion`]. Until then, nodes can be rolled back. A new cluster
-//! starts at the highest version, with [`crate::command::Action::Initialize`].
+//! Different releases run side by side during a rolling upgrade. Each supports a window of cluster
+//! versions. An action of a higher version enters the log only after every member supports that
+//! version and the operator has raised it with [`crate::command::Action::RaiseClusterVersion`].
+//! Until then, nodes can be rolled back. A new cluster starts at the highest version, with
+//! [`crate::command::Action::Initialize`].
 //!
 //! | version | since | adds |
 //! | --- | --- | --- |
-//! | 1 | 0.1.0 | |
+//! | 1 | 0.1.0 | retired: see [`CLUSTER_VERSION_1`] |
 //! | 2 | 0.2.0 | see [`crate::command::Action::cluster_version`] and [`crate::record::Record::cluster_version`] |
 //! | 3 | unreleased | see [`CLUSTER_VERSION_3`] |
 //!
@@ -20,10 +20,13 @@
 pub type ClusterVersion = u8;
 
 /// The cluster version of an empty table, and the lowest that this release supports.
-pub const CLUSTER_VERSION_MIN: ClusterVersion = 1;
+pub const CLUSTER_VERSION_MIN: ClusterVersion = 2;
 /// The highest cluster version that this release supports.
 pub const CLUSTER_VERSION_MAX: ClusterVersion = 3;
 
+/// The cluster version of the oldest layouts. Its rules are deleted, but later versions still write
+/// its layouts, and tag them with this number.
+pub const CLUSTER_VERSION_1: ClusterVersion = 1;
 /// The cluster version that adds lock options, sessions, and fair shares for tenants.
 pub const CLUSTER_VERSION_2: ClusterVersion = 2;
 /// The cluster version that adds a cluster's lineage, date corrections and console logouts, and

@@ -93,8 +93,8 @@ pub enum Action {
     },
     /// Removes expired leases, waiters and records, and advances the replicated cluster time.
     Expire,
-    /// Sets the initial configuration of a cluster at cluster version 1, with fencing tokens from
-    /// 1. Ignored once the cluster is bootstrapped. New clusters use [`Action::Initialize`].
+    /// Retired, and without effect: the first command of a cluster at cluster version 1. It is
+    /// decoded only to recognise and refuse the log of such a cluster.
     Bootstrap {
         /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
         global_prefix: String,
@@ -182,7 +182,7 @@ pub enum Action {
     /// Resumes grants that a restore has paused. Has no effect if grants are not paused.
     EndHoldOff,
     /// Sets the initial configuration and the cluster version of a new cluster. This is the only
-    /// action of a higher version that a table at version 1 accepts. Ignored once the cluster is
+    /// action that may have a higher version than the table. Ignored once the cluster is
     /// bootstrapped.
     Initialize(Initialize),
     /// Admits a name, so that an empty node can join under it, or withdraws the admission.

@@ -61,12 +61,11 @@ pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
 pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
 /// Maximum waiters per tenant identity, across all its locks.
 pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
-/// Maximum waiters in total, from cluster version 2. A multi-key waiter counts once for each key.
+/// Maximum waiters in total. A multi-key waiter counts once for each key.
 pub const WAITERS_MAX: usize = 262_144;
-/// Maximum bytes of memory for all grants and waiters, from cluster version 2: 2 GiB. Each grant or
-/// waiter is counted as the size of its key ([`text_bytes`]) plus a fixed overhead:
-/// [`LEASE_BYTES`], [`HOLDING_BYTES`] or [`WAITER_BYTES`]. `cargo xtask bounds memory` checks these
-/// numbers.
+/// Maximum bytes of memory for all grants and waiters: 2 GiB. Each grant or waiter is counted as
+/// the size of its key ([`text_bytes`]) plus a fixed overhead: [`LEASE_BYTES`], [`HOLDING_BYTES`]
+/// or [`WAITER_BYTES`]. `cargo xtask bounds memory` checks these numbers.
 pub const CLAIM_BYTES_MAX: usize = 2 << 30;
 /// Bytes counted towards [`CLAIM_BYTES_MAX`] for an exclusive lease without options. If the holder
 /// id is not a UUID, its length is added.
@@ -194,8 +193,8 @@ pub const COMMAND_BUDGET: u32 = 16;
 /// Maximum multi-key grants per log entry whose keys are offered to the oldest waiter after the
 /// work budget is used up. Each such waiter may take [`KEYS_PER_REQUEST_MAX`] keys.
 pub const FREE_HAND_OFFS_MAX: u32 = 4;
-/// Number of API keys that expire for one unit of the work budget, from cluster version 2. All due
-/// keys expire in one log entry, whatever its budget; the charge postpones the other overdue work.
+/// Number of API keys that expire for one unit of the work budget. All due keys expire in one log
+/// entry, whatever its budget; the charge postpones the other overdue work.
 pub const EXPIRED_KEYS_PER_UNIT: usize = 64;
 
 /// Maximum keep-alives in one log entry.

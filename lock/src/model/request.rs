@@ -32,8 +32,8 @@ impl From<IdempotencyKey> for RequestName {
     }
 }
 
-/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. From cluster version 2, the digest is
-/// stored instead of the key's text, so that records have a fixed size.
+/// The first 128 bits of the SHA-256 of an `Idempotency-Key`. The digest is stored instead of the
+/// key's text, so that records have a fixed size.
 ///
 /// The hash needs no secret. Records are scoped by identity, so a collision affects only the
 /// identity that caused it.
@@ -103,7 +103,7 @@ pub enum OperationKind {
     Extend,
     /// A request to release a lock (`POST /lock/release`).
     Release,
-    /// A request to open a session (`POST /v1/sessions`). Requires cluster version 2.
+    /// A request to open a session (`POST /v1/sessions`).
     OpenSession,
 }
 
@@ -132,7 +132,7 @@ pub struct DigestId {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DedupId {
-    /// Identifies a record by the text of its idempotency key, as cluster version 1 does.
+    /// Identifies a record by the text of its idempotency key, as cluster version 1 did.
     Text(IdempotencyId),
     Digest(DigestId),
 }

@@ -1,6 +1,6 @@
 //! The replicated cluster configuration.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::changed::Changed;
@@ -97,24 +97,6 @@ impl Cluster {
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         let is_used = node < self.settings.next_node && !self.reserved.contains_key(&node);
         is_used && !self.members.contains_key(&node)
-    }
-
-    /// Stores the settings and initial members. Later bootstraps are ignored.
-    pub(crate) fn bootstrap(&mut self, global_prefix: String, initial_members: BTreeSet<NodeId>) {
-        if self.settings.global_prefix.is_some() {
-            return;
-        }
-        self.settings.global_prefix = Some(global_prefix);
-        for node in initial_members.into_iter().take(MEMBERS_MAX) {
-            if !self.members.contains_key(&node) {
-                let founder = Member {
-                    node,
-                    ..Member::default()
-                };
-                self.insert(founder);
-            }
-        }
-        self.settings.next_node = self.following_id();
     }
 
     fn following_id(&self) -> NodeId {

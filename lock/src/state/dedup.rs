@@ -3,7 +3,6 @@
 use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
 use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
-use crate::cluster_version::ClusterVersion;
 use crate::collections::HashKey;
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
@@ -44,7 +43,6 @@ impl Requests {
         operation: OperationKind,
         request: Idempotency,
         is_capped: bool,
-        cluster_version: ClusterVersion,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         match request.name {
@@ -54,20 +52,13 @@ impl Requests {
                     operation,
                     key,
                 };
-                let id = self.keys.id_of(id, prefix, cluster_version);
+                let id = self.keys.id_of(id, prefix);
                 self.keys
-                    .look_up(id, request.fingerprint, is_capped, cluster_version, now_ms)
+                    .look_up(id, request.fingerprint, is_capped, now_ms)
             }
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
-                clients.look_up(
-                    identity,
-                    &operation,
-                    request.fingerprint,
-                    is_capped,
-                    cluster_version,
-                    now_ms,
-                )
+                clients.look_up(identity, &operation, request.fingerprint, is_capped, now_ms)
             }
         }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::limits::{POOL_RESERVE_DIVISOR, SMALL_TENANT_DIVISOR};
 use crate::names::IdentityId;
 
@@ -69,18 +68,6 @@ impl<K: Ord + Clone> Shares<K> {
     pub(super) fn has_room(&self, user: &K, new: usize, capacity: usize) -> bool {
         // The first test saves the lookup while the pool is at most half full.
         self.all + new <= capacity / 2 || has_room(self.own(user), self.all, new, capacity)
-    }
-
-    /// Returns `true` if `user` may not take one more unit of a pool. Unlike [`Self::has_room`],
-    /// this supports cluster version 1, which reserves no part of a pool for small tenants.
-    pub(super) fn is_used_up(
-        &self,
-        user: &K,
-        capacity: usize,
-        cluster_version: ClusterVersion,
-    ) -> bool {
-        !self.has_room(user, 1, capacity)
-            && (cluster_version >= CLUSTER_VERSION_2 || self.own(user) + self.all >= capacity)
     }
 }
 

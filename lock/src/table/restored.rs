@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Frozen;
 use super::LockTable;
-use crate::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
+use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 use crate::lineage::{Ancestor, Lineage};
@@ -128,23 +128,21 @@ impl Frozen {
     }
 
     /// Makes [`Frozen::into_restored`] admit exactly these names as voters, up to
-    /// [`MEMBERS_MAX`], instead of the names in the backup. Names need cluster version 2, so this
-    /// raises a lower version.
+    /// [`MEMBERS_MAX`], instead of the names in the backup.
     #[must_use]
     pub fn with_admitted_names(mut self, names: impl IntoIterator<Item = NodeName>) -> Self {
         let voters = names.into_iter().map(|name| (name, Role::Voter));
         let roster = Arc::make_mut(&mut self.roster);
         roster.names.clear();
         roster.pending = voters.take(MEMBERS_MAX).collect();
-        self.meta.cluster.cluster_version = self.cluster_version().max(CLUSTER_VERSION_2);
         self
     }
 
     /// Converts a backup into the initial records of a new cluster, in unspecified order.
     ///
     /// - The node [`Frozen::restored_node`] is the only member.
-    /// - From cluster version 2, the admitted names are pending, so that empty nodes can join under
-    ///   them. The first fencing token is recorded, and is higher than the old cluster's.
+    /// - The admitted names are pending, so that empty nodes can join under them.
+    /// - The first fencing token is recorded, and is higher than the old cluster's.
     /// - Every lease and session restarts with its full duration, because its client may have
     ///   extended it after the backup.
     /// - Waiters and the old nodes' unacknowledged operations are dropped.
@@ -164,10 +162,7 @@ impl Frozen {
         crate::mutant!(RestoreReusesTokens: let token_floor = 0);
         let above_first = self.roster.first_token.saturating_add(1);
         let next_token = self.meta.next_token.max(token_floor).max(above_first);
-        let roster = (self.cluster_version() >= CLUSTER_VERSION_2).then(|| {
-            let roster = self.roster.restored(&self.members, next_token);
-            (RecordKey::Roster, Record::Roster(roster))
-        });
+        let roster = self.roster.restored(&self.members, next_token);
         let (locks, sessions) = (self.locks.clone(), self.sessions.clone());
         let all = sessions.clone();
         let holds = move |id: &ClaimId| {
@@ -212,7 +207,9 @@ impl Frozen {
             };
             Some((key, record))
         });
-        kept.chain([(RecordKey::Member(node), Record::Member(member))])
-            .chain(roster)
+        kept.chain([
+            (RecordKey::Member(node), Record::Member(member)),
+            (RecordKey::Roster, Record::Roster(roster)),
+        ])
     }
 }

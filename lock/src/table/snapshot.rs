@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{ApplyBudget, LockTable};
 use crate::audit::AuditEvent;
+use crate::cluster_version::CLUSTER_VERSION_MIN;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
@@ -42,6 +43,9 @@ pub enum RestoreError {
     /// The meta record is missing.
     #[error("the record of cluster time and counters is missing")]
     NoMeta,
+    /// The table belongs to a cluster at this version, whose rules this release does not have.
+    #[error("cluster version {0} is no longer supported")]
+    TooOld(u8),
     /// A record's type or node id does not match its key.
     #[error("a record's type or node id does not match its key: {0:?}")]
     Misnamed(Box<RecordKey>),
@@ -280,6 +284,14 @@ impl LockTable {
         add_copies(&mut view.locks, leads).map_err(RestoreError::Contradiction)?;
         if !has_meta {
             return Err(RestoreError::NoMeta);
+        }
+        let settings = &mut view.meta.cluster;
+        if settings.cluster_version < CLUSTER_VERSION_MIN {
+            if settings.global_prefix.is_some() {
+                return Err(RestoreError::TooOld(settings.cluster_version));
+            }
+            // Release 0.2.0 stores version 1 until it applies `Initialize`.
+            settings.cluster_version = CLUSTER_VERSION_MIN;
         }
         let table = LockTable {
             state: view.into_state(),

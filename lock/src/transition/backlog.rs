@@ -1,12 +1,12 @@
 //! Processes overdue expiries and grants in batches, within the work budget of an entry.
 //!
-//! Urgent work, which a waiting client depends on, comes first. From cluster version 2, identities
-//! take turns, so that the backlog of one tenant does not delay the others. From version 3 the
-//! turns cover all expiries, and urgent work comes first only within an identity: an expiry that no
-//! waiter depends on still has watchers.
+//! Urgent work, which a waiting client depends on, comes first. Tenants take turns, so that the
+//! backlog of one tenant does not delay the others. From cluster version 3 the turns cover all
+//! expiries, and urgent work comes first only within a tenant: an expiry that no waiter depends on
+//! still has watchers.
 
 use super::Transition;
-use crate::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
+use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::ids::SessionId;
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::names::{IdentityId, Key, Resource};
@@ -44,13 +44,10 @@ impl State {
         let session = session.and_then(|(_, ms, id)| Some((ms, self.sessions.next_claim(*id)?)));
         let wait = first(&index.waits, Due::Wait);
         let lease = first(&index.contended, Due::Lease);
-        let next = if self.cluster_version() < CLUSTER_VERSION_2 {
-            session.or(wait).or(lease)
-        } else {
-            // In the order of time, so that a lock which became free within a window is granted.
-            let all = [wait, session, lease].into_iter().flatten();
-            all.min_by_key(|(deadline_ms, _)| *deadline_ms)
-        };
+
+        // In the order of time, so that a lock which became free within a window is granted.
+        let all = [wait, session, lease].into_iter().flatten();
+        let next = all.min_by_key(|(deadline_ms, _)| *deadline_ms);
         next.map(|(_, due)| due)
     }
 
@@ -147,10 +144,14 @@ impl Transition<'_> {
         let mut round = Round::default();
         let mut sessions = Round::default();
         let mut copied = Vec::new();
-        // One piece of work can use up the budget, so half of the entries start with a cancelled
-        // request. The parity of the bits is independent of the identity that starts a round.
-        let mut is_round_over = self.state.cluster_version() >= CLUSTER_VERSION_2
-            && self.log_index.count_ones().is_multiple_of(2);
+        // One piece of work can use up the budget. If every entry started with a round, cancelled
+        // requests could starve, and the other way round. So half of the entries start with each.
+        //
+        // All nodes must make the same choice, so it depends only on the log index. `log_index % 2`
+        // would not do, because `log_index % tenants` selects the tenant that starts a round: with
+        // two tenants, one of them would always come after a cancelled request. The parity of the
+        // number of set bits (the Thue-Morse sequence) has no period, so every tenant gets to start.
+        let mut is_round_over = self.log_index.count_ones().is_multiple_of(2);
         while self.budget > 0 {
             self.state.index_contentions();
             // Cancelled requests get one turn after each round, and all turns if there is none.
@@ -158,8 +159,7 @@ impl Transition<'_> {
                 continue;
             }
             if let Some(work) = self.next_in_turn(&mut round) {
-                is_round_over =
-                    round.0.is_empty() && self.state.cluster_version() >= CLUSTER_VERSION_2;
+                is_round_over = round.0.is_empty();
                 self.perform(work, &mut copied);
                 continue;
             }
@@ -189,15 +189,10 @@ impl Transition<'_> {
     #[inline]
     fn end_cancelled_request(&mut self) -> bool {
         let state = &*self.state;
-        // From cluster version 2, the invalid API keys take turns from one entry to the next.
-        let turn = if state.cluster_version() < CLUSTER_VERSION_2 {
-            0
-        } else {
-            self.log_index
-        };
         if let Some((resource, ticket)) = state.attachments.first_stale().cloned() {
             self.expire_due_wait(&resource, ticket);
-        } else if let Some(key) = state.revocations.in_turn(turn) {
+        } else if let Some(key) = state.revocations.in_turn(self.log_index) {
+            // The invalid API keys take turns from one entry to the next.
             self.end_wait_of_key(key);
         } else if state.has_settled_waits() {
             self.end_settled_wait();
@@ -244,10 +239,7 @@ impl Transition<'_> {
     #[inline]
     fn next_urgent(&self, round: &mut Round) -> Option<Due> {
         let state = &*self.state;
-        let first = state.urgent(None)?;
-        if state.cluster_version() < CLUSTER_VERSION_2 {
-            return Some(first);
-        }
+        state.urgent(None)?;
         let identities = || state.urgent_identities();
         round.next(self.log_index, identities, |id| state.urgent(Some(id)))
     }

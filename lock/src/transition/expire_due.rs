@@ -2,7 +2,6 @@
 
 use super::Transition;
 use crate::claim::Claim;
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{KeyId, OpId};
 use crate::limits::EXPIRED_KEYS_PER_UNIT;
 use crate::lock_event::{LockChange, SessionEnd};
@@ -44,8 +43,7 @@ impl Transition<'_> {
     }
 
     /// Refuses an acquire that is compatible with a lock's current holders, if the first waiter in
-    /// the lock's queue has expired but is not yet removed. Does nothing in cluster version 1,
-    /// which reports such a lock as held.
+    /// the lock's queue has expired but is not yet removed.
     pub(crate) fn check_queues(&self, lead: &Resource, claim: &Claim) -> Result<(), Refusal> {
         let is_blocked = |resource: &Resource| {
             let lock = self.state.locks.get(resource);
@@ -53,9 +51,7 @@ impl Transition<'_> {
             let first = lock.and_then(|lock| lock.queue.first_attached());
             first.is_some_and(|ticket| self.is_overdue(resource, ticket))
         };
-        if self.state.cluster_version() >= CLUSTER_VERSION_2
-            && lead.each(claim.keys.set()).any(|r| is_blocked(&r))
-        {
+        if lead.each(claim.keys.set()).any(|r| is_blocked(&r)) {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         Ok(())
@@ -102,10 +98,8 @@ impl Transition<'_> {
 
     /// Removes a lock's expired grants, and calls `expire_wait` to expire one of the lock's waits.
     fn expire_due_lock(&mut self, resource: &Resource, expire_wait: impl FnOnce(&mut Self)) {
-        // From cluster version 2 the grants come first, so that a wait is not refused a free lock.
-        if self.state.cluster_version() >= CLUSTER_VERSION_2 {
-            self.expire_due_grants(resource);
-        }
+        // The grants come first, so that a wait is not refused a free lock.
+        self.expire_due_grants(resource);
         expire_wait(self);
         self.expire_due_grants(resource);
     }
@@ -197,14 +191,12 @@ impl Transition<'_> {
     }
 
     /// Cancels the waiting requests of expired API keys, and of all API keys of expired licences.
-    /// From cluster version 2, charges this to the work budget.
+    /// Charges this to the work budget.
     #[inline]
     pub(crate) fn revoke_expired(&mut self) {
         if self.state.accounts.has_expired(self.state.wall_ms) {
             let units = self.revoke_expired_keys() / EXPIRED_KEYS_PER_UNIT;
-            if self.state.cluster_version() >= CLUSTER_VERSION_2 {
-                self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
-            }
+            self.spend_keys(u32::try_from(units).unwrap_or(u32::MAX));
         }
     }
 

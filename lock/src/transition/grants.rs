@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::Transition;
 use crate::claim::LockMode;
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
 use crate::lock_event::{AcquireParams, LockChange};
@@ -197,10 +196,7 @@ impl Transition<'_> {
             _ => None,
         };
         let (expires_at_ms, left_ms) = self.lease_of(waiter);
-        // A grant without options keeps the layout of cluster version 1 until the upgrade.
-        let has_origin =
-            self.state.cluster_version() >= CLUSTER_VERSION_2 || waiter.options.is_some();
-        let newest = waiter.attached.last().filter(|_| has_origin);
+        let newest = waiter.attached.last();
         let grant = Grant {
             holder: waiter.holder.clone(),
             fencing_token,
@@ -220,7 +216,9 @@ impl Transition<'_> {
         let change = LockChange::Granted(fencing_token, ticket);
         self.state.note(resource, Subject::waiter(waiter), change);
         let delay_ms = waiter.options().lock_delay_ms;
-        (self.state.hold_off).note_lease(now_ms, left_ms.saturating_add(delay_ms));
+        self.state
+            .hold_off
+            .note_lease(now_ms, left_ms.saturating_add(delay_ms));
         self.charge(waiter.bill(), attempts);
 
         // 3. Answer the requests. The entry's own is answered by its decision.

@@ -4,7 +4,6 @@
 //! on it, or in small batches. The outcome is the same as with immediate removal.
 
 use super::Transition;
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::{KeyId, OpId};
 use crate::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS};
 use crate::lock_event::WaitEnd;
@@ -28,9 +27,9 @@ impl Transition<'_> {
     /// Returns `true` if a waiter can be given the lock without prior cleanup: its session is open,
     /// and none of its requests has a pending disconnect or cancellation.
     ///
-    /// From cluster version 2, the waiter qualifies even if its timeout has passed. Timeouts and
-    /// lease expiries are processed in time order, so a waiter that is still queued had not timed
-    /// out when the lock became free.
+    /// The waiter qualifies even if its timeout has passed. Timeouts and lease expiries are
+    /// processed in time order, so a waiter that is still queued had not timed out when the lock
+    /// became free.
     pub(super) fn is_current(&self, resource: &Resource, ticket: u64) -> bool {
         let waiter = self.state.locks.waiter(resource, ticket);
         waiter.is_some_and(|waiter| self.is_waiter_current(resource, waiter))
@@ -49,8 +48,7 @@ impl Transition<'_> {
         let state = &*self.state;
         let has_revoked =
             |requests: &[WaitingRequest]| requests.iter().any(|request| is_revoked(request.caller));
-        (waiter.ends_ms() >= state.now_ms
-            || state.cluster_version() >= CLUSTER_VERSION_2 && !waiter.mode().is_above_limit())
+        (waiter.ends_ms() >= state.now_ms || !waiter.mode().is_above_limit())
             && waiter
                 .session()
                 .is_none_or(|id| state.sessions.over_ms(id) > state.now_ms)

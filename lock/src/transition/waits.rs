@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::Transition;
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::OpId;
 use crate::key_set::KeySet;
 use crate::limits::{ANSWER_COST, ATTACHMENTS_PER_WAITER_MAX};
@@ -56,10 +55,8 @@ impl Transition<'_> {
         }
         // A response pays for updating one deduplication record. A disconnected request's record
         // costs as much, because each update may copy a shard for a snapshot.
-        if self.state.cluster_version() >= CLUSTER_VERSION_2 {
-            for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
-                self.budget = self.budget.saturating_sub(ANSWER_COST);
-            }
+        for _ in waiter.attached.len() + waiter.detached.len()..waiter.names.len() {
+            self.budget = self.budget.saturating_sub(ANSWER_COST);
         }
         Some(waiter)
     }

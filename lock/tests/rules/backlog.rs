@@ -7,15 +7,9 @@ use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 
 use crate::log::{Log, operation, resource};
 
-fn upgraded() -> Log {
-    let mut log = Log::new();
-    assert_eq!(log.own("level 2").0, Outcome::Done);
-    log
-}
-
 #[test]
 fn waiters_that_stay_blocked_do_not_renew_the_budget() {
-    let mut log = upgraded();
+    let mut log = Log::new();
     log.run("acquire z holder lease=60000");
     for n in 0..EXPIRE_BUDGET {
         log.run(&format!("acquire a{n} u keys=a{n},b{n} lease=100"));
@@ -30,7 +24,7 @@ fn waiters_that_stay_blocked_do_not_renew_the_budget() {
 
 #[test]
 fn a_free_lock_is_not_reported_as_held_because_of_ended_waits() {
-    let mut log = upgraded();
+    let mut log = Log::new();
     log.now_ms = 1;
     log.run("acquire k holder");
     log.run("session open 0");
@@ -48,7 +42,7 @@ fn a_free_lock_is_not_reported_as_held_because_of_ended_waits() {
 
 #[test]
 fn the_records_of_disconnected_requests_count_towards_the_budget() {
-    let mut log = upgraded();
+    let mut log = Log::new();
     log.run("acquire k holder lease=60000");
     for n in 0..EXPIRE_BUDGET {
         let queued = log.run(&format!("acquire k w{n} window=100 idem=n{n}"));
@@ -69,7 +63,7 @@ fn the_records_of_disconnected_requests_count_towards_the_budget() {
 #[test]
 fn an_acquire_hands_off_a_bounded_number_of_expired_multi_key_grants() {
     const GRANTS: usize = 20;
-    let mut log = upgraded();
+    let mut log = Log::new();
     for n in 0..GRANTS {
         log.run(&format!("acquire a{n} u keys=a{n},b{n} lease=100"));
         // Each grant of these uses up the budget of a command.
@@ -91,7 +85,7 @@ fn an_acquire_hands_off_a_bounded_number_of_expired_multi_key_grants() {
 #[test]
 fn a_lower_limit_does_not_hide_that_an_api_key_was_deleted() {
     const WAITS: usize = 20;
-    let mut log = upgraded();
+    let mut log = Log::new();
     log.own("add-key 2 acme");
     log.run("acquire pool holder permits=2");
     for n in 0..WAITS {

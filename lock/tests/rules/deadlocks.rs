@@ -30,7 +30,7 @@ fn acquire(log: &mut Log, owner: &str, keys: &str, options: &str) {
 
 /// Runs acquires of the form `OWNER KEYS [OPTIONS]`, separated by semicolons.
 fn after(acquires: &str) -> Log {
-    let mut log = Log::upgraded();
+    let mut log = Log::new();
     // No session can end at cluster time 0.
     log.now_ms = 1_000;
     for line in acquires.split("; ") {
@@ -127,7 +127,7 @@ fn a_wait_that_can_end_is_no_deadlock() {
 fn a_deadlock_ends_with_any_of_its_parts() {
     let ticket = |log: &Log| log.table.waiters(&resource("a"), 0, 1).waiters[0].ticket;
     let evict = format!("evict a {}", ticket(&after(TWO)));
-    let uuid = Log::upgraded().index;
+    let uuid = Log::new().index;
     let release = format!("release a u{uuid} after=5000");
     for command in [&evict, &release, "session close 1", "detach-node 1 1"] {
         let mut log = after(TWO);
@@ -237,7 +237,7 @@ proptest! {
             prop::bool::weighted(0.2),
         ), 4..16),
     ) {
-        let (mut log, mut requested) = (Log::upgraded(), BTreeSet::new());
+        let (mut log, mut requested) = (Log::new(), BTreeSet::new());
         for (owner, keys, mode, fifo) in acquires {
             // A wait for a lock of the same session never counts, so the table cannot judge it.
             if owner != "x" && !keys.split(',').all(|key| requested.insert((owner, key))) {

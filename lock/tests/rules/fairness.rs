@@ -95,7 +95,7 @@ impl World {
         Self {
             seed,
             rng: Rng(seed),
-            log: Log::upgraded(),
+            log: Log::new(),
             now_ms: 1,
             clients: Vec::new(),
             phases: [0; LOCKS],

@@ -55,13 +55,6 @@ impl Log {
         log
     }
 
-    /// Like [`Log::new`], at cluster version 2.
-    pub(crate) fn upgraded() -> Self {
-        let mut log = Self::new();
-        assert_eq!(log.own("level 2").0, Outcome::Done);
-        log
-    }
-
     pub(crate) fn enter(
         &mut self,
         operation: Option<Operation>,

@@ -151,7 +151,7 @@ fn a_licence_is_renewed_once_the_waits_that_its_expiry_ended_are_answered() {
 fn few_and_many_api_keys_that_expire_together_end_the_same_waits() {
     use RevokeReason::{KeyExpired, LicenceInactive};
     for keys_per_licence in [6, 900] {
-        let mut log = Log::upgraded();
+        let mut log = Log::new();
         log.own("create-licence dated acme 50 expires=1000");
         log.own("create-licence lasting acme 51 expires=1001");
         log.acquire("k", "ann", 1, 0);

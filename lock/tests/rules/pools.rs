@@ -12,7 +12,7 @@ fn limit(limit: Limit) -> Outcome {
 
 #[test]
 fn licences_are_bounded() {
-    let mut log = Log::upgraded();
+    let mut log = Log::new();
     let Action::CreateLicence(mut create) = parse("create-licence l acme 255") else {
         unreachable!("the command creates a licence");
     };
@@ -27,7 +27,7 @@ fn licences_are_bounded() {
 
 #[test]
 fn the_unsettled_operations_of_a_client_are_bounded() {
-    let mut log = Log::upgraded();
+    let mut log = Log::new();
     let mut acquire = |sequence: usize, mark: usize| {
         let numbered = format!("client=1 opened=0 sequence={sequence} mark={mark}");
         log.run(&format!("acquire k{sequence} a {numbered}"))
@@ -42,7 +42,7 @@ fn the_unsettled_operations_of_a_client_are_bounded() {
 
 #[test]
 fn the_waiters_of_two_tenants_leave_room_for_a_third() {
-    let mut log = Log::upgraded();
+    let mut log = Log::new();
     for line in ["add-key 2 beta", "add-key 3 gamma"] {
         assert_eq!(log.own(line).0, Outcome::Done);
     }

@@ -184,12 +184,6 @@ impl Script {
                 let after = line.option("after", 0)?;
                 waiters_text(&self.table.waiters(&line.resource(1)?, after, limit))
             }
-            // Like `level 2`, but takes no log index.
-            "upgrade" => {
-                self.run("level 2")?;
-                self.log_index -= 1;
-                format!("cluster version {}", self.table.cluster_version())
-            }
             "reservation" => format!("{:?}", self.table.reservation(&line.resource(1)?)),
             "sessions" => sessions_text(&self.table, line)?,
             "report" => format!("{:?}", self.table.session_report(session(line.number(1)?))),

@@ -1,7 +1,7 @@
 //! Encoded records of the lock table. Checkpoints and snapshots use the same encoding, so their
 //! digests are comparable.
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
+use evermind_lock::cluster_version::CLUSTER_VERSION_1;
 use evermind_lock::record::{Record, RecordKey};
 use serde::Serialize;
 use twox_hash::XxHash3_128;
@@ -10,7 +10,7 @@ use crate::codec::{self, CodecError, Unsupported};
 
 /// The encoding of [`RecordKey::Meta`]. That record is stored with the table's cluster version, so
 /// it shows whether this binary can read the whole table.
-pub(super) const META_RECORD_KEY: &[u8] = &[CLUSTER_VERSION_MIN, 0];
+pub(super) const META_RECORD_KEY: &[u8] = &[CLUSTER_VERSION_1, 0];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawRecord {
@@ -36,7 +36,7 @@ pub(super) fn encode_record(record: &Record) -> Vec<u8> {
     if matches!(record, Record::Meta(_)) {
         let cluster_version =
             cluster_version(&bytes).expect("a meta record contains the cluster version");
-        bytes[0] = codec::version_byte(cluster_version.max(CLUSTER_VERSION_MIN));
+        bytes[0] = codec::version_byte(cluster_version.max(CLUSTER_VERSION_1));
     }
     bytes
 }
@@ -48,8 +48,8 @@ pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
         return Ok(());
     };
     // Development builds stored the record as version 1 at every cluster version.
-    if codec::supported_version(*byte)? == CLUSTER_VERSION_MIN
-        && cluster_version(meta) > Some(CLUSTER_VERSION_MIN)
+    if codec::supported_version(*byte)? == CLUSTER_VERSION_1
+        && cluster_version(meta) > Some(CLUSTER_VERSION_1)
     {
         return Err(Unsupported::Development);
     }

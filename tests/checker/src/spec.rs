@@ -188,7 +188,7 @@ impl Model {
     /// An empty table at cluster time 0.
     pub fn new() -> Self {
         Self {
-            cluster_version: 1,
+            cluster_version: 2,
             ..Self::default()
         }
     }
@@ -287,17 +287,7 @@ impl Model {
                 self.detach_node(node, incarnation);
                 Outcome::Done
             }
-            (Action::Expire, _) => Outcome::Done,
-            (
-                Action::Bootstrap {
-                    global_prefix,
-                    initial_members,
-                },
-                _,
-            ) => {
-                self.found(global_prefix, &initial_members);
-                Outcome::Done
-            }
+            (Action::Expire | Action::Bootstrap { .. }, _) => Outcome::Done,
             (Action::RecordMember(report), _) => self.record_member(report),
             (Action::AddMember(add), _) => self.add_member(add),
             (Action::ReserveNode { token }, _) => self.reserve_node(token),

@@ -1,7 +1,6 @@
 //! Creation and deletion of API keys.
 
 use super::Accounts;
-use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
 use crate::licence::ApiKey;
@@ -46,14 +45,12 @@ impl Accounts {
         licence: &KeyHash,
         hash: KeyHash,
         terms: Option<KeyTerms>,
-        cluster_version: ClusterVersion,
         wall_ms: u64,
     ) -> Result<KeyId, Refusal> {
         let licence = self.active_by_key(licence, wall_ms)?;
         let own = self.index.keys_of.get(&licence).map_or(0, Vec::len);
         let has_share = has_room(own, self.api_keys.len(), 1, API_KEYS_MAX);
-        if cluster_version >= CLUSTER_VERSION_2 && !has_share && self.api_keys.get(&hash).is_none()
-        {
+        if !has_share && self.api_keys.get(&hash).is_none() {
             return Err(Refusal::LimitReached(Limit::ApiKeys));
         }
         if terms

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::Cluster;
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 use crate::member::{InitialMember, JoinMember, Member, Role};
@@ -19,12 +18,17 @@ impl Cluster {
         first_token: u64,
         cluster_version: u8,
     ) {
-        self.bootstrap(global_prefix, members.keys().copied().collect());
-        self.settings.cluster_version = self
-            .settings
-            .cluster_version
-            .max(cluster_version)
-            .max(CLUSTER_VERSION_2);
+        self.settings.global_prefix = Some(global_prefix);
+        for &node in members.keys().take(MEMBERS_MAX) {
+            if !self.members.contains_key(&node) {
+                self.insert(Member {
+                    node,
+                    ..Member::default()
+                });
+            }
+        }
+        self.settings.next_node = self.following_id();
+        self.settings.cluster_version = self.settings.cluster_version.max(cluster_version);
         self.roster_mut().first_token = first_token;
         for (node, InitialMember { name, peer }) in members {
             let Some(mut member) = self.members.get(&node).cloned() else {

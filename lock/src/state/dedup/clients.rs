@@ -159,7 +159,6 @@ impl Clients {
         operation: &ClientOperation,
         fingerprint: [u8; 16],
         is_capped: bool,
-        cluster_version: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         let client = ClientKey {
@@ -173,12 +172,11 @@ impl Clients {
             if is_capped && operation.opened_ms.is_some() {
                 return Err(Refusal::LimitReached(Limit::RequestRecords));
             }
-            self.open(&client, operation.opened_ms, cluster_version, now_ms)?;
+            self.open(&client, operation.opened_ms, now_ms)?;
         }
         // 2. Look among its operations.
         let operations = &self.index.operations;
-        let is_full =
-            operations.is_used_up(identity, CLIENT_OPERATIONS_IN_ALL_MAX, cluster_version);
+        let is_full = !operations.has_room(identity, 1, CLIENT_OPERATIONS_IN_ALL_MAX);
         let found = self.change(&client, |record| {
             record.look_up(operation, fingerprint, is_full, now_ms)
         });
@@ -210,7 +208,6 @@ impl Clients {
         &mut self,
         client: &ClientKey,
         opened_ms: Option<u64>,
-        cluster_version: u8,
         now_ms: u64,
     ) -> Result<(), Refusal> {
         let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
@@ -221,7 +218,7 @@ impl Clients {
         self.remove(client);
         let (clients, identity) = (&self.index.clients, &client.identity);
         if clients.own(identity) >= CLIENTS_PER_IDENTITY_MAX
-            || clients.is_used_up(identity, CLIENTS_MAX, cluster_version)
+            || !clients.has_room(identity, 1, CLIENTS_MAX)
         {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
@@ -314,7 +311,9 @@ impl Clients {
         let changed = change(record);
         let index = &mut self.index;
         let operations = record.operations().len();
-        (index.operations).change(&client.identity, before.1, operations);
+        index
+            .operations
+            .change(&client.identity, before.1, operations);
         if record.check_ms != before.0 {
             index.checks.remove(&(before.0, record.number));
             let at = (record.check_ms, record.number);
@@ -351,7 +350,6 @@ impl Clients {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::cluster_version::CLUSTER_VERSION_2;
     use crate::ids::ClientId;
 
     const REFUSED: Result<(), Refusal> = Err(Refusal::LimitReached(Limit::Clients));
@@ -367,7 +365,7 @@ mod tests {
             identity: IdentityId::new(tenant).unwrap(),
             client: ClientId([1; 16]),
         };
-        clients.open(&client, Some(0), CLUSTER_VERSION_2, 0)
+        clients.open(&client, Some(0), 0)
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! Deduplication by `Idempotency-Key`: a retry gets the response of the original request.
 //!
-//! A record is keyed by the idempotency key's text in cluster version 1, and by its digest from
-//! version 2. An upgrade does not rekey records, so waiters and grants still find them.
+//! A new record is keyed by the digest of its idempotency key. A table that was raised from cluster
+//! version 1 can still have records that are keyed by the text.
 
 use serde::{Deserialize, Serialize};
 
 use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestState, SlotAt};
-use crate::cluster_version::CLUSTER_VERSION_2;
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
@@ -86,20 +85,13 @@ impl IdempotencyRecords {
     }
 
     /// Returns the id of the deduplication record for an idempotency key. The id normally contains
-    /// a digest of the key. It contains the key's text instead if `prefix` is `None`, and either
-    /// the cluster version is 1 or a record is already stored under that text.
-    pub(super) fn id_of(
-        &self,
-        id: IdempotencyId,
-        prefix: Option<&Key>,
-        cluster_version: u8,
-    ) -> DedupId {
+    /// a digest of the key. It contains the key's text instead if `prefix` is `None`, and a record
+    /// is already stored under that text.
+    pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>) -> DedupId {
         // Expired records count too: a disconnect can renew one, which would leave two records for
         // a key.
         let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
-        if prefix.is_none()
-            && (cluster_version < CLUSTER_VERSION_2 || self.index.texts > 0 && has_text())
-        {
+        if prefix.is_none() && self.index.texts > 0 && has_text() {
             return DedupId::Text(id);
         }
         DedupId::Digest(DigestId {
@@ -118,7 +110,6 @@ impl IdempotencyRecords {
         id: DedupId,
         fingerprint: [u8; 16],
         is_capped: bool,
-        cluster_version: u8,
         now_ms: u64,
     ) -> Result<Lookup, Refusal> {
         // An expired record does not count, even if no entry has removed it yet.
@@ -132,11 +123,10 @@ impl IdempotencyRecords {
                 Found::Answered(answer) => return Ok(Lookup::Answered(answer)),
                 Found::Paid(attempts) => attempts,
             },
-            None if (self.index.shares).is_used_up(
-                id.identity(),
-                IDEMPOTENCY_KEYS_MAX,
-                cluster_version,
-            ) =>
+            None if !self
+                .index
+                .shares
+                .has_room(id.identity(), 1, IDEMPOTENCY_KEYS_MAX) =>
             {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
@@ -269,9 +259,7 @@ mod tests {
             identity: IdentityId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
         });
-        records
-            .look_up(id, [0; 16], false, CLUSTER_VERSION_2, 0)
-            .err()
+        records.look_up(id, [0; 16], false, 0).err()
     }
 
     #[test]

@@ -164,17 +164,6 @@ impl Attachments {
         self.generations(node).next().is_some()
     }
 
-    /// Returns `true` if a queue entry lists a request of this node as disconnected.
-    pub(crate) fn has_detached_of(&self, node: NodeId) -> bool {
-        let operation = |number| OpId {
-            node,
-            incarnation: number,
-            sequence: number,
-        };
-        let mut detached = self.detached.range(operation(0)..=operation(u64::MAX));
-        detached.next().is_some()
-    }
-
     /// Returns each node that has connected waiting requests, with its latest known start count.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let attached = self.attached.iter();

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::Locks;
 use super::lock::Lock;
 use crate::claim::{Claim, LockMode};
-use crate::cluster_version::{CLUSTER_VERSION_2, ClusterVersion};
 use crate::limits::{
     CLAIM_BYTES_MAX, HOLDER_BYTES_MAX, HOLDING_BYTES, LEASE_BYTES, LOCKS_MAX,
     LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
@@ -79,12 +78,7 @@ impl Usages {
 }
 
 impl Locks {
-    pub(crate) fn lease_limit(
-        &self,
-        resource: &Resource,
-        key_count: u32,
-        cluster_version: ClusterVersion,
-    ) -> Option<Limit> {
+    pub(crate) fn lease_limit(&self, resource: &Resource, key_count: u32) -> Option<Limit> {
         // Leases that are about to be granted count already, and expired ones until they are
         // removed. Those that wait for a shared lock, a semaphore or several keys can be granted
         // together, so they count too.
@@ -95,28 +89,21 @@ impl Locks {
             Some(Limit::Locks)
         } else if own + new > LOCKS_PER_IDENTITY_MAX {
             Some(Limit::LocksPerIdentity)
-        } else if cluster_version >= CLUSTER_VERSION_2
-            && !has_room(own, total, key_count as usize, LOCKS_MAX)
-        {
+        } else if !has_room(own, total, key_count as usize, LOCKS_MAX) {
             Some(Limit::Locks)
         } else {
             None
         }
     }
 
-    pub(crate) fn grant_limit(
-        &self,
-        resource: &Resource,
-        claim: &Claim,
-        cluster_version: ClusterVersion,
-    ) -> Option<Limit> {
+    pub(crate) fn grant_limit(&self, resource: &Resource, claim: &Claim) -> Option<Limit> {
         let each_bytes = if claim.has_options() {
             HOLDING_BYTES
         } else {
             LEASE_BYTES + text_bytes(HOLDER_BYTES_MAX)
         };
-        self.lease_limit(resource, claim.keys.count(), cluster_version)
-            .or_else(|| self.byte_limit(resource, claim, each_bytes, cluster_version))
+        self.lease_limit(resource, claim.keys.count())
+            .or_else(|| self.byte_limit(resource, claim, each_bytes))
     }
 
     /// Returns the limit that one more waiter would exceed, if any. `waiting` is the queue length.
@@ -125,25 +112,22 @@ impl Locks {
         resource: &Resource,
         waiting: usize,
         claim: &Claim,
-        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         let key_count = claim.keys.count();
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
         let new = key_count as usize;
         if (claim.mode != LockMode::Exclusive || key_count > 1)
-            && let Some(limit) = self.lease_limit(resource, key_count, cluster_version)
+            && let Some(limit) = self.lease_limit(resource, key_count)
         {
             Some(limit)
         } else if waiting >= WAITERS_PER_RESOURCE_MAX {
             Some(Limit::WaitersPerResource)
         } else if own.waiters + new > WAITERS_PER_IDENTITY_MAX {
             Some(Limit::WaitersPerIdentity)
-        } else if cluster_version >= CLUSTER_VERSION_2
-            && !has_room(own.waiters, total.waiters, new, WAITERS_MAX)
-        {
+        } else if !has_room(own.waiters, total.waiters, new, WAITERS_MAX) {
             Some(Limit::Waiters)
         } else {
-            self.byte_limit(resource, claim, WAITER_BYTES, cluster_version)
+            self.byte_limit(resource, claim, WAITER_BYTES)
         }
     }
 
@@ -155,16 +139,13 @@ impl Locks {
         resource: &Resource,
         claim: &Claim,
         each_bytes: usize,
-        cluster_version: ClusterVersion,
     ) -> Option<Limit> {
         let keys = claim.keys.as_slice().iter();
         let new: usize = keys
             .map(|key| each_bytes + text_bytes(key.as_str().len()))
             .sum();
-        // The second test saves the lookup while the pool is at most half full.
-        if cluster_version < CLUSTER_VERSION_2
-            || self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2
-        {
+        // This saves the lookup while the pool is at most half full.
+        if self.index.usages.total.bytes + new <= CLAIM_BYTES_MAX / 2 {
             return None;
         }
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
@@ -189,7 +170,10 @@ mod tests {
         };
         for tenant in 0..tenant_count {
             let identity = IdentityId::new(&tenant.to_string()).unwrap();
-            (locks.index.usages).change(&identity, Usage::default(), usage);
+            locks
+                .index
+                .usages
+                .change(&identity, Usage::default(), usage);
         }
         locks
     }
@@ -197,7 +181,7 @@ mod tests {
     fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
         let (identity, key) = (IdentityId::new(tenant).unwrap(), Key::new("k").unwrap());
         let claim = Claim::exclusive(key.clone(), 1_000);
-        locks.grant_limit(&Resource { identity, key }, &claim, CLUSTER_VERSION_2)
+        locks.grant_limit(&Resource { identity, key }, &claim)
     }
 
     #[test]

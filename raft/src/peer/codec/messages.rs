@@ -6,7 +6,7 @@
 //! version of openraft does not change the format.
 
 use bytes::{Buf, Bytes};
-use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
+use evermind_lock::cluster_version::CLUSTER_VERSION_1;
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
@@ -81,7 +81,7 @@ impl Kind {
     }
 
     pub(crate) fn with<T: Serialize>(self, value: &T) -> Vec<u8> {
-        self.with_at(CLUSTER_VERSION_MIN, value)
+        self.with_at(CLUSTER_VERSION_1, value)
     }
 
     /// Builds a frame that contains `value`, encoded for `cluster_version`.
@@ -130,7 +130,7 @@ impl Call {
     pub(crate) fn cluster_version(&self) -> u8 {
         match self {
             Call::LeaderPreference(_) => LEADER_PREFERENCE_VERSION,
-            _ => CLUSTER_VERSION_MIN,
+            _ => CLUSTER_VERSION_1,
         }
     }
 }

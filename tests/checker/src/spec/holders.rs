@@ -208,8 +208,7 @@ impl Model {
         assert!(self.fits(resource, waiter.terms.mode), "it is held");
         let next_ticket = self.tickets + 1;
         let token = grant.token;
-        let has_origin = self.cluster_version >= 2 || waiter.terms != OptionsRecord::default();
-        let newest = waiter.attached.last().filter(|_| has_origin);
+        let newest = waiter.attached.last();
         let holding = self.holdings.entry(resource.clone()).or_default();
         if holding.held.is_empty() {
             holding.phase = (next_ticket, token);

@@ -12,7 +12,7 @@ use evermind_lock::record::{
 use sha2::{Digest as _, Sha256};
 
 use super::licences::Caller;
-use super::limits::shares::usage;
+use super::limits::shares::{has_room, usage};
 use super::limits::{
     IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS, REQUEST_RECORDS_MIN, REQUEST_RECORDS_PER_ATTEMPT,
 };
@@ -86,7 +86,7 @@ fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<KeptState, Refu
 
 impl Model {
     /// The digest of an `Idempotency-Key`, which covers the prefix of the caller's API key. Without
-    /// a prefix, `None` at cluster version 1 or if a record has the key's text.
+    /// a prefix, `None` if a record has the key's text.
     fn digest_of(
         &self,
         caller: &Caller,
@@ -96,7 +96,7 @@ impl Model {
         let as_text = by_text(&caller.identity, operation, key);
         let scoped = match &caller.prefix {
             Some(prefix) => format!("{}\n{}", prefix.as_str(), key.as_str()),
-            None if self.cluster_version < 2 || self.idempotency.contains_key(&as_text) => {
+            None if self.idempotency.contains_key(&as_text) => {
                 return None;
             }
             None => key.as_str().to_owned(),
@@ -220,7 +220,7 @@ impl Model {
 
     fn has_no_room_for_key(&self, identity: &IdentityId) -> bool {
         self.idempotency.len() >= IDEMPOTENCY_KEYS_MAX / 2
-            && self.is_used_up(self.key_usage(identity), IDEMPOTENCY_KEYS_MAX)
+            && !has_room(self.key_usage(identity), 1, IDEMPOTENCY_KEYS_MAX)
     }
 
     /// Stores an outcome for retries, except for a refusal that was not an attempt.

@@ -236,10 +236,8 @@ impl Model {
         for key in expired {
             self.end_waits_of_key(key, RevokeReason::KeyExpired);
         }
-        if self.cluster_version >= 2 {
-            for _ in 0..key_count / EXPIRED_KEYS_PER_UNIT {
-                self.spend();
-            }
+        for _ in 0..key_count / EXPIRED_KEYS_PER_UNIT {
+            self.spend();
         }
     }
 

@@ -1,7 +1,5 @@
 //! The members of the cluster, and their names.
 
-use std::collections::BTreeSet;
-
 use evermind_lock::command::{
     AddMember, ChangeMember, Initialize, JoinMember, MemberReport, NodeId,
 };
@@ -24,20 +22,6 @@ impl Model {
     pub(super) fn is_spent(&self, node: NodeId) -> bool {
         let is_free = node >= self.next_node || self.reserved.contains_key(&node);
         !is_free && !self.members.contains_key(&node)
-    }
-
-    pub(super) fn found(&mut self, prefix: String, initial_members: &BTreeSet<NodeId>) {
-        if self.global_prefix.is_none() {
-            self.global_prefix = Some(prefix);
-            for node in initial_members.iter().take(MEMBERS_MAX) {
-                let unmet = Member {
-                    node: *node,
-                    ..Member::default()
-                };
-                self.members.entry(*node).or_insert(unmet);
-            }
-            self.next_node = self.free_id();
-        }
     }
 
     fn free_id(&self) -> NodeId {
@@ -137,11 +121,10 @@ impl Model {
         Outcome::Done
     }
 
-    /// A node can only be removed once its requests have ended or, from version 2, are detached.
+    /// A node can only be removed once its requests have ended or are detached.
     pub(super) fn remove_member(&mut self, node: NodeId) -> Outcome {
         let refuse = |why| no(Refusal::Member(why));
-        let has_detached = self.requests.keys().any(|id| id.node == node);
-        if self.attached_of(node).next().is_some() || self.cluster_version < 2 && has_detached {
+        if self.attached_of(node).next().is_some() {
             return refuse(MemberRefusal::HasWaits);
         }
         let leaves = self.members.get(&node).map(|member| member.role);
@@ -172,16 +155,21 @@ impl Model {
         Outcome::Done
     }
 
-    /// Only the first bootstrap of either kind counts.
+    /// Only the first bootstrap counts.
     pub(super) fn initialize(&mut self, initial: Initialize) -> Outcome {
         if self.global_prefix.is_some() {
             return Outcome::Done;
         }
-        self.found(
-            initial.global_prefix,
-            &initial.members.keys().copied().collect(),
-        );
-        self.cluster_version = self.cluster_version.max(initial.cluster_version).max(2);
+        self.global_prefix = Some(initial.global_prefix);
+        for node in initial.members.keys().take(MEMBERS_MAX) {
+            let unmet = Member {
+                node: *node,
+                ..Member::default()
+            };
+            self.members.entry(*node).or_insert(unmet);
+        }
+        self.next_node = self.free_id();
+        self.cluster_version = self.cluster_version.max(initial.cluster_version);
         self.tokens = self.tokens.max(initial.first_token.clamp(1, TOKEN_MAX) - 1);
         self.roster.first_token = self.tokens + 1;
         for (node, given) in initial.members {

@@ -142,10 +142,8 @@ impl Model {
             self.drop_request(request);
         }
         // A name whose request is gone costs as much as a notification.
-        if self.cluster_version >= 2 {
-            for _ in waiter.names.iter().skip(waiter.requests().count()) {
-                self.left = self.left.saturating_sub(ANSWER_COST);
-            }
+        for _ in waiter.names.iter().skip(waiter.requests().count()) {
+            self.left = self.left.saturating_sub(ANSWER_COST);
         }
         for lock in &locks {
             self.ticket_of

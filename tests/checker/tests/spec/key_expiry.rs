@@ -13,7 +13,7 @@ const EXPIRY_MS: u64 = 1_000;
 const BUDGET: u32 = 10;
 
 /// Returns the actions that create a licence, 128 API keys and 30 leases, which all expire together.
-fn set_up(cluster_version: u8) -> Vec<Action> {
+fn set_up() -> Vec<Action> {
     let licence = KeyHash([255; 32]);
     let create = Action::CreateLicence(CreateLicence {
         name: LicenceName::new("dated").unwrap(),
@@ -32,7 +32,7 @@ fn set_up(cluster_version: u8) -> Vec<Action> {
     let keys = (0..128).map(|number| Action::CreateApiKey {
         licence,
         hash: KeyHash([number; 32]),
-        terms: (cluster_version >= 2).then(|| terms.clone()),
+        terms: Some(terms.clone()),
     });
     let leases = (0..3 * BUDGET).map(|number| {
         Action::Acquire(Acquire {
@@ -45,48 +45,49 @@ fn set_up(cluster_version: u8) -> Vec<Action> {
             idempotency: None,
         })
     });
-    let first = [Action::RaiseClusterVersion(cluster_version), create];
-    first.into_iter().chain(keys).chain(leases).collect()
+    std::iter::once(create).chain(keys).chain(leases).collect()
 }
 
 #[test]
-fn expired_api_keys_are_charged_once_to_the_budget_from_version_2() {
+fn expired_api_keys_are_charged_once_to_the_budget() {
     // Two units for the licence's keys, and two for the keys' own dates.
-    for (cluster_version, units) in [(1, 0), (2, 4)] {
-        let (expire, command) = (BUDGET, BUDGET);
-        let mut table = LockTable::new().with_budget(ApplyBudget { expire, command });
-        let mut model = Model::new().with_budget(expire, command);
-        let mut log_index = 0;
-        // Returns the numbers of lock events of the table and of the model.
-        let mut apply = |action, ms| {
-            log_index += 1;
-            let stamp = Stamp {
-                cluster_ms: ms,
-                term: 1,
-                wall_ms: ms,
-            };
-            let at = EntryContext {
-                log_index,
-                term: 1,
-                stamp: Some(stamp),
-            };
-            let id = OpId {
-                node: 1,
-                incarnation: 1,
-                sequence: log_index,
-            };
-            let answered_below = log_index;
-            let operation = Some(Operation { id, answered_below });
-            let command = Command { operation, action };
-            table.apply(at, command.clone(), &mut Vec::new());
-            let expected = model.apply(at, Some(command)).lock_events.len();
-            (table.take_lock_events().count(), expected)
+    let units = 4;
+
+    let mut table = LockTable::new().with_budget(ApplyBudget {
+        expire: BUDGET,
+        command: BUDGET,
+    });
+    let mut model = Model::new().with_budget(BUDGET, BUDGET);
+    let mut log_index = 0;
+    // Returns the numbers of lock events of the table and of the model.
+    let mut apply = |action, ms| {
+        log_index += 1;
+        let stamp = Stamp {
+            cluster_ms: ms,
+            term: 1,
+            wall_ms: ms,
         };
-        for action in set_up(cluster_version) {
-            apply(action, 0);
-        }
-        for expired in [BUDGET as usize - units, BUDGET as usize] {
-            assert_eq!(apply(Action::Expire, EXPIRY_MS), (expired, expired));
-        }
+        let at = EntryContext {
+            log_index,
+            term: 1,
+            stamp: Some(stamp),
+        };
+        let id = OpId {
+            node: 1,
+            incarnation: 1,
+            sequence: log_index,
+        };
+        let answered_below = log_index;
+        let operation = Some(Operation { id, answered_below });
+        let command = Command { operation, action };
+        table.apply(at, command.clone(), &mut Vec::new());
+        let expected = model.apply(at, Some(command)).lock_events.len();
+        (table.take_lock_events().count(), expected)
+    };
+    for action in set_up() {
+        apply(action, 0);
+    }
+    for expired in [BUDGET as usize - units, BUDGET as usize] {
+        assert_eq!(apply(Action::Expire, EXPIRY_MS), (expired, expired));
     }
 }

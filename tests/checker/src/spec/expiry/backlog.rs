@@ -1,4 +1,4 @@
-//! The order in which due work is processed. From cluster version 2, identities take turns.
+//! The order in which due work is processed. Tenants take turns.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -44,16 +44,13 @@ impl Model {
     /// Processes what is due, as far as the budget goes.
     pub(in crate::spec) fn end_due(&mut self) {
         let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
-        if self.cluster_version >= 2
-            && self.log_index.count_ones().is_multiple_of(2)
-            && self.left > 0
-        {
+        if self.log_index.count_ones().is_multiple_of(2) && self.left > 0 {
             self.process_cancelled();
         }
         while self.left > 0 {
             if let Some(work) = self.next_urgent(&mut urgent) {
                 self.work(work, &mut copied);
-                if self.cluster_version >= 2 && urgent.is_empty() && self.left > 0 {
+                if urgent.is_empty() && self.left > 0 {
                     self.process_cancelled();
                 }
             } else if self.process_cancelled() {
@@ -86,12 +83,8 @@ impl Model {
         if let Some((resource, ticket)) = self.first_unprocessed() {
             self.process_waiter(&resource, ticket);
         } else if !keys.is_empty() {
-            let turn = if self.cluster_version < 2 {
-                0
-            } else {
-                self.log_index
-            };
-            let at = usize::try_from(turn % keys.len() as u64).expect("below the number of keys");
+            let turn = self.log_index % keys.len() as u64;
+            let at = usize::try_from(turn).expect("below the number of keys");
             self.process_revoked_key(keys[at]);
         } else if let Some((resource, ticket)) = self.first_settled_wait() {
             self.process_waiter(&resource, ticket);
@@ -126,9 +119,9 @@ impl Model {
         }
     }
 
-    /// The next work that a waiting client may depend on. Grants come first. From cluster version
-    /// 2, the rest follows in the order of time. From version 3, an identity without such work uses
-    /// its turn for its earliest other expiry.
+    /// The next work that a waiting client may depend on. Grants come first. The rest follows in
+    /// the order of time. From cluster version 3, a tenant without such work uses its turn for its
+    /// earliest other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
         let grants = self.to_grant.values();
         let grants = grants.map(|lock| (&lock.identity, 0, Work::Grant(lock.clone())));
@@ -140,10 +133,6 @@ impl Model {
             sessions,
             self.lock_queue(Ends::ContendedLease, Work::Lease),
         ];
-        if self.cluster_version < 2 {
-            let [grant, wait, session, lease] = queues.each_ref().map(|all| first_of(all, None));
-            return Some(grant.or(session).or(wait).or(lease)?.1.clone());
-        }
         if self.cluster_version < 3 {
             return self.take_turn(round, &[&queues]);
         }

@@ -37,7 +37,7 @@ impl Model {
             let first = self.connected.get(lock).and_then(|tickets| tickets.first());
             self.fits(lock, mode) && first.is_some_and(|ticket| self.is_overdue(lock, *ticket))
         };
-        if self.cluster_version >= 2 && locks.iter().any(is_blocked) {
+        if locks.iter().any(is_blocked) {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         self.check_cleanup()
@@ -65,9 +65,7 @@ impl Model {
             self.clean_grant(resource, own.grant.token);
         }
         // A lock that became free within the window is granted before the wait is ended.
-        if self.cluster_version >= 2 {
-            self.process_grant(resource);
-        }
+        self.process_grant(resource);
         self.clean_wait_of(resource, holder);
         self.process_grant(resource);
     }
@@ -90,9 +88,7 @@ impl Model {
         if !self.is_behind() {
             return;
         }
-        if self.cluster_version >= 2 {
-            self.process_grant(resource);
-        }
+        self.process_grant(resource);
         if let Some((waits_for, ticket)) = self.requests.get(&operation).cloned() {
             self.process_waiter(&waits_for, ticket);
         }

@@ -13,8 +13,8 @@ impl Model {
             && !self.revoked.contains_key(&request.caller)
     }
 
-    /// Returns `true` if a waiter has no due work that must be processed before a grant. From
-    /// cluster version 2, a waiter that is still queued after its window may be granted.
+    /// Returns `true` if a waiter has no due work that must be processed before a grant. A waiter
+    /// that is still queued after its window may be granted.
     pub(in crate::spec) fn can_be_granted(&self, resource: &Resource, ticket: u64) -> bool {
         self.waiter_at(resource, ticket).is_some_and(|waiter| {
             let is_settled = |name| self.is_settled(resource, name);
@@ -26,7 +26,7 @@ impl Model {
     fn is_valid(&self, waiter: &WaiterRecord) -> bool {
         let is_revoked = |request: &WaitingRequest| self.revoked.contains_key(&request.caller);
         let session = waiter.terms.session;
-        (waiter.ends_ms() >= self.now_ms || self.cluster_version >= 2 && !waiter.wants_too_much())
+        (waiter.ends_ms() >= self.now_ms || !waiter.wants_too_much())
             && session.is_none_or(|id| self.over_since_ms(id) > self.now_ms)
             && waiter.attached.iter().all(|r| self.is_connected(r))
             && !waiter.requests().any(is_revoked)

@@ -7,7 +7,7 @@ use evermind_lock::record::ClientKey;
 
 use super::known;
 use crate::records::{ClientRecord, KeptAnswer, KeptRequest, KeptState, RequestName};
-use crate::spec::limits::shares::usage;
+use crate::spec::limits::shares::{has_room, usage};
 use crate::spec::limits::{
     CLIENT_OPENING_MS, CLIENT_OPERATIONS_IN_ALL_MAX, CLIENT_OPERATIONS_MAX, CLIENT_SILENCE_MS,
     CLIENT_WAITS_MAX, CLIENTS_MAX, CLIENTS_PER_IDENTITY_MAX, SETTLED_RANGES_MAX,
@@ -92,13 +92,13 @@ impl Model {
         };
         let identity = resource.identity.clone();
         let record = self.clients.get(&ClientKey { identity, client });
-        self.cluster_version >= 2 && record.is_some_and(|record| record.is_settled(sequence))
+        record.is_some_and(|record| record.is_settled(sequence))
     }
 
     /// The lock and the ticket of the next wait with such an acquire.
     pub(in crate::spec) fn first_settled_wait(&self) -> Option<(Resource, u64)> {
         let settled = self.clients.values().find_map(ClientRecord::settled_wait);
-        match &settled.filter(|_| self.cluster_version >= 2)?.state {
+        match &settled?.state {
             KeptState::Open { resource, holder } => {
                 Some((resource.clone(), self.ticket_of(resource, holder)?))
             }
@@ -137,7 +137,7 @@ impl Model {
         let operations = self.clients.iter();
         let operations = operations.map(|(key, record)| (&key.identity, record.operations.len()));
         let operations = usage(&client.identity, operations);
-        let is_full = self.is_used_up(operations, CLIENT_OPERATIONS_IN_ALL_MAX);
+        let is_full = !has_room(operations, 1, CLIENT_OPERATIONS_IN_ALL_MAX);
         let Some(record) = self.clients.get_mut(client) else {
             return Err(Refusal::ClientExpired);
         };
@@ -163,7 +163,7 @@ impl Model {
         self.forget_client(client);
         let clients = self.clients.keys().map(|key| (&key.identity, 1));
         let clients = usage(&client.identity, clients);
-        if clients.0 >= CLIENTS_PER_IDENTITY_MAX || self.is_used_up(clients, CLIENTS_MAX) {
+        if clients.0 >= CLIENTS_PER_IDENTITY_MAX || !has_room(clients, 1, CLIENTS_MAX) {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
         self.clients_opened += 1;

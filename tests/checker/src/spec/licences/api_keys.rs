@@ -65,10 +65,7 @@ impl Model {
             Err(refusal) => return no(refusal),
         };
         let used = (self.keys_of(licence).len(), self.keys.len());
-        if self.cluster_version >= 2
-            && !has_room(used, 1, API_KEYS_MAX)
-            && !self.hashes.contains_key(&hash)
-        {
+        if !has_room(used, 1, API_KEYS_MAX) && !self.hashes.contains_key(&hash) {
             return no(Refusal::LimitReached(Limit::ApiKeys));
         }
         let date = terms.as_ref().and_then(|terms| terms.expires_ms);

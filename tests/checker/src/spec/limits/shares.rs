@@ -63,12 +63,6 @@ fn holder_bytes(holder: &Holder) -> usize {
 }
 
 impl Model {
-    /// Returns `true` if one more deduplication record exceeds a share. Cluster version 1 keeps no
-    /// reserve.
-    pub(in crate::spec) fn is_used_up(&self, (own, all): Usage, capacity: usize) -> bool {
-        own + all >= capacity || self.cluster_version >= 2 && !has_room((own, all), 1, capacity)
-    }
-
     pub(in crate::spec) fn lease_limit(
         &self,
         resource: &Resource,
@@ -84,8 +78,7 @@ impl Model {
         } else if own + self.to_grant.len() + new > LOCKS_PER_IDENTITY_MAX {
             Some(Limit::LocksPerIdentity)
         } else {
-            (self.cluster_version >= 2 && !has_room((own, all), new, LOCKS_MAX))
-                .then_some(Limit::Locks)
+            (!has_room((own, all), new, LOCKS_MAX)).then_some(Limit::Locks)
         }
     }
 
@@ -128,7 +121,7 @@ impl Model {
             Some(Limit::WaitersPerResource)
         } else if waiters.0 + locks.len() > WAITERS_PER_IDENTITY_MAX {
             Some(Limit::WaitersPerIdentity)
-        } else if self.cluster_version >= 2 && !has_room(waiters, locks.len(), WAITERS_MAX) {
+        } else if !has_room(waiters, locks.len(), WAITERS_MAX) {
             Some(Limit::Waiters)
         } else {
             (self.byte_limit(locks, WAITER_BYTES))
@@ -142,9 +135,7 @@ impl Model {
             .values()
             .chain(self.waiters_of.values())
             .sum();
-        if self.cluster_version < 2
-            || (claims + locks.len()) * ITEM_BYTES_MAX <= CLAIM_BYTES_MAX / 2
-        {
+        if (claims + locks.len()) * ITEM_BYTES_MAX <= CLAIM_BYTES_MAX / 2 {
             return None;
         }
         let new = locks
