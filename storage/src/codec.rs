@@ -1,11 +1,12 @@
 //! The encoding of all stored and replicated values: a version byte, then size-limited bincode.
 //!
 //! The byte names the lowest cluster version in which the value may exist: see
-//! [`evermind_lock::cluster_version`]. So an older binary reports a value as too new instead of as damaged.
+//! [`evermind_lock::cluster_version`]. So an older binary reports a value as too new instead of as
+//! damaged.
 //!
 //! | byte | meaning |
 //! | --- | --- |
-//! | 1 | cluster version 1 |
+//! | 1 | a layout of cluster version 1, which later versions still write |
 //! | 2 | a development build before 0.2.0, whose version 2 had other layouts and rules; refused |
 //! | n + 1 | cluster version n, from 2 on |
 
@@ -40,6 +41,9 @@ pub enum Unsupported {
          and rules"
     )]
     Development,
+    /// The data needs the rules of cluster version 1, which this binary does not have.
+    #[error("written at cluster version 1 (release 0.1.0), which this binary no longer supports")]
+    TooOld,
 }
 
 impl Unsupported {
@@ -52,6 +56,12 @@ impl Unsupported {
             Self::Development => {
                 "nothing is damaged and no data was changed: use the build that wrote the data, \
                  or create a new cluster with empty data directories. The data cannot be converted"
+            }
+            Self::TooOld => {
+                "nothing is damaged and no data was changed: run the cluster with release 0.2.0 (from \
+                 a backup, restore it with 0.2.0 first). Use that release for `evermind cluster upgrade`, \
+                 then `evermind backup save FILE`. Stop all nodes, and use this release for \
+                 `evermind restore --from FILE --data-dir EMPTY_DIR`"
             }
         }
     }

@@ -225,12 +225,16 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
 /// Decodes a log entry. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
 pub fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
     let entry = codec::decode::<EntryRecord>(bytes)?;
-    if let PayloadRecord::Normal(proposal) = &entry.payload
-        && let Action::RaiseClusterVersion(raised) = proposal.command.action
-        && raised > codec::supported_version(bytes[0])?
-    {
-        // Only development builds raised the cluster version in an entry of an older version.
-        return Err(Unsupported::Development.into());
+    if let PayloadRecord::Normal(proposal) = &entry.payload {
+        match proposal.command.action {
+            // The entries that follow need the rules of version 1, and nothing else shows that.
+            Action::Bootstrap { .. } => return Err(Unsupported::TooOld.into()),
+            // Only development builds raised the cluster version in an entry of an older version.
+            Action::RaiseClusterVersion(raised) if raised > codec::supported_version(bytes[0])? => {
+                return Err(Unsupported::Development.into());
+            }
+            _ => {}
+        }
     }
     Ok(entry.into())
 }

@@ -10,6 +10,7 @@ pub mod disk;
 pub mod entry;
 pub mod histogram;
 pub mod log;
+pub mod preflight;
 pub mod restore;
 pub mod state_machine;
 #[cfg(feature = "testing")]

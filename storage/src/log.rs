@@ -42,6 +42,7 @@ mod frame;
 pub mod fuzzing;
 mod index;
 mod memory;
+mod preflight;
 mod reader;
 mod record;
 mod recovery;
@@ -51,6 +52,7 @@ mod store;
 mod writer;
 
 pub use error::{DiskError, LogFailure, LogOpenError};
+pub(crate) use preflight::find_unsupported;
 pub use reader::LogReader;
 pub use store::{LogRecovery, LogStore};
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use evermind_lock::audit::AuditEvent;
-use evermind_lock::command::{Action, AuditId, NodeId};
+use evermind_lock::command::{AuditId, NodeId};
 use evermind_lock::limits::{AUDIT_EVENTS_MAX, LEASE_MS_MAX};
 use evermind_lock::lineage::Ancestor;
 use evermind_lock::record::{Record, RecordKey};
@@ -198,8 +198,7 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
     to
 }
 
-/// Returns the new cluster's records. Adds `event` to the audit log if the cluster version supports
-/// audit logging.
+/// Returns the new cluster's records, with `event` added to the audit log.
 fn records(
     old: Frozen,
     restoration: Restoration,
@@ -211,11 +210,11 @@ fn records(
     });
     let id = ids.max().unwrap_or(0).saturating_add(1);
     let dropped = RecordKey::Audit(AuditId(id.saturating_sub(AUDIT_EVENTS_MAX as u64)));
-    let has_log =
-        old.cluster_version() >= Action::BeginAudit(event.entry.clone()).cluster_version();
-    let added = has_log.then_some((RecordKey::Audit(AuditId(id)), Record::Audit(event)));
+    let added = (RecordKey::Audit(AuditId(id)), Record::Audit(event));
     let records = old.into_restored(restoration);
-    records.filter(move |(key, _)| *key != dropped).chain(added)
+    records
+        .filter(move |(key, _)| *key != dropped)
+        .chain([added])
 }
 
 /// Creates the data directory of a new single-node cluster from the state `old`, and adds `event`

@@ -30,6 +30,7 @@ pub use meta::StateMeta;
 pub use observer::{Applied, NoopObserver, Observer, Progress};
 pub use options::{LogExtent, StateMachineOptions};
 pub use shared_table::StateMachineHandle;
+pub(crate) use snapshot::find_unsupported;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use snapshot::fuzzing;

@@ -321,7 +321,8 @@ impl SnapshotSink for Incoming {
         Box::pin(async move {
             check_term(&self.raft, &vote)?;
             // Verifies the checksums and syncs the file before it is used.
-            let file = self.receiver.finish().await.map_err(unable)?;
+            let received = self.receiver.finish().await;
+            let file = received.map_err(|error| HandlerError(error.with_hint()))?;
             // The file's own metadata is covered by its checksums. The sender's must agree with it.
             if file.snapshot_meta() != meta {
                 return Err(HandlerError(

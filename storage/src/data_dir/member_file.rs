@@ -1,7 +1,7 @@
 //! The file with a member's name and the plan of its cluster's bootstrap.
 //!
-//! It is separate from the `node` file, whose layout release 0.1.0 must still be able to read. It
-//! is written before the `node` file, and counts only if both name the same cluster.
+//! It is separate from the `node` file, whose layout was frozen before nodes had names. It is
+//! written before the `node` file, and counts only if both name the same cluster.
 
 use std::path::Path;
 

@@ -34,8 +34,8 @@ pub(super) fn encode_key(key: &RecordKey) -> Vec<u8> {
 pub(super) fn encode_record(record: &Record) -> Vec<u8> {
     let mut bytes = encode_at(record.cluster_version(), record);
     if matches!(record, Record::Meta(_)) {
-        let cluster_version =
-            cluster_version(&bytes).expect("a meta record contains the cluster version");
+        let (cluster_version, _) =
+            settings(&bytes).expect("a meta record contains the cluster version");
         bytes[0] = codec::version_byte(cluster_version.max(CLUSTER_VERSION_1));
     }
     bytes
@@ -47,23 +47,26 @@ pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
     let Some(byte) = meta.first() else {
         return Ok(());
     };
-    // Development builds stored the record as version 1 at every cluster version.
-    if codec::supported_version(*byte)? == CLUSTER_VERSION_1
-        && cluster_version(meta) > Some(CLUSTER_VERSION_1)
-    {
-        return Err(Unsupported::Development);
+    if codec::supported_version(*byte)? != CLUSTER_VERSION_1 {
+        return Ok(());
     }
-    Ok(())
+    match settings(meta) {
+        // Development builds stored the record as version 1 at every cluster version.
+        Some((version, _)) if version > CLUSTER_VERSION_1 => Err(Unsupported::Development),
+        Some((_, true)) => Err(Unsupported::TooOld),
+        // Release 0.2.0 stores version 1 until it applies `Initialize`.
+        Some((_, false)) | None => Ok(()),
+    }
 }
 
-/// Reads the cluster version from an encoded meta record, without decoding the whole record. The
-/// field's position never changes: it follows the version byte, the record tag and ten integers.
-fn cluster_version(meta: &[u8]) -> Option<u8> {
-    type Start = (u8, u32, [u64; 10], u8);
+/// Reads the cluster version, and whether the cluster is bootstrapped, from an encoded meta record
+/// without decoding the whole record. The positions never change: the version byte, the record tag,
+/// ten integers, the cluster version, the next node id, and the tag of the optional global prefix.
+fn settings(meta: &[u8]) -> Option<(u8, bool)> {
+    type Start = (u8, u32, [u64; 10], u8, u64, bool);
     let decoded = bincode::decode_from_slice::<Start, _>(meta, bincode::config::standard());
-    decoded
-        .ok()
-        .map(|((.., cluster_version), _)| cluster_version)
+    let ((.., cluster_version, _, has_prefix), _) = decoded.ok()?;
+    Some((cluster_version, has_prefix))
 }
 
 fn encode_at(cluster_version: u8, value: &impl Serialize) -> Vec<u8> {

@@ -104,8 +104,9 @@ async fn receive(mut body: Incoming) -> Result<BackupFile, Problem> {
             None => break,
         }
     }
-    BackupFile::from_bytes(bytes)
-        .map_err(|error| Problem::invalid(format!("the backup cannot be used: {error}")))
+    BackupFile::from_bytes(bytes).map_err(|error| {
+        Problem::invalid(format!("the backup cannot be used: {}", error.with_hint()))
+    })
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]

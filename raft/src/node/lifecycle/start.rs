@@ -9,8 +9,10 @@ use evermind_admission::{Pool, RoundRobin};
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
+use evermind_storage::disk::DryRunDisk;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::LogStore;
+use evermind_storage::preflight;
 use evermind_storage::state_machine::{
     CheckpointTask, Checkpointer, SledTables, SnapshotStore, StateMachine, StateMachineHandle,
 };
@@ -53,6 +55,7 @@ impl Node {
         timing: Timing,
     ) -> Result<Node, StartError> {
         let lock = DirLock::take(&config.data_dir)?;
+        preflight::check(&DryRunDisk, &config.data_dir)?;
         let path = DataDir::table_dir(&config.data_dir);
         SledTables::discard_if_full(&path).map_err(|source| DataDirError::Io { path, source })?;
         let environment = Environment {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use evermind_storage::codec::CodecError;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -12,6 +13,7 @@ use super::clones::is_clone;
 use super::connection::{InboundConnection, InboundError};
 use super::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use crate::peer::codec::frame::FrameReader;
+use crate::peer::codec::messages::MessageError;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::endpoint::stats::PeerStats;
 use crate::peer::handler::PeerHandler;
@@ -133,6 +135,12 @@ impl Server {
             () = replaced.cancelled() => Ok(()),
         };
         match ended {
+            Err(InboundError::Message(MessageError::Codec(CodecError::Unsupported(reason)))) => {
+                PeerStats::count(&stats.violations);
+                let hint = reason.hint();
+                let what = format!("peer {node} sent data that was {reason}; hint: {hint}");
+                self.warn(&what, Some(from));
+            }
             Err(error @ InboundError::Message(_)) => {
                 PeerStats::count(&stats.violations);
                 let what = format!("peer {node} violated the protocol: {error}");

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::LockTable;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::file;
 use super::format::{BACKUP, SnapshotError, SnapshotReader, SnapshotWriter};
 use crate::blocking::{BlockingExecutor, ThreadExecutor, offload};
-use crate::codec;
+use crate::codec::{self, Unsupported};
 use crate::data_dir::ClusterId;
 use crate::disk::{DiskFile, MemoryFile, RealDisk, read_exact_at};
 use crate::state_machine::meta::StateMeta;
@@ -156,6 +157,9 @@ impl BackupFile {
     fn of(file: Arc<dyn DiskFile>) -> Result<Self, SnapshotError> {
         let (mut header, _) = read(&*file)?;
         header.cluster_version = codec::supported_version(header.cluster_version)?;
+        if header.cluster_version < CLUSTER_VERSION_MIN {
+            return Err(Unsupported::TooOld.into());
+        }
         Ok(Self { file, header })
     }
 

@@ -65,6 +65,16 @@ pub enum SnapshotError {
     Io(#[from] io::Error),
 }
 
+impl SnapshotError {
+    /// Returns the message, followed by a suggested fix for the operator if there is one.
+    pub fn with_hint(&self) -> String {
+        match self {
+            Self::Unsupported(reason) => format!("{reason}; hint: {}", reason.hint()),
+            _ => self.to_string(),
+        }
+    }
+}
+
 pub(super) type RawRef<'a> = (&'a [u8], &'a [u8]);
 
 pub(super) struct FileOutput {

@@ -57,7 +57,7 @@ impl SnapshotName {
         self.upto.into()
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         let (upto, origin) = name.split_once('.')?;
         let (index, term) = upto.split_once('-')?;
         let parsed = Self {

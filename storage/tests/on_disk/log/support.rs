@@ -1,10 +1,10 @@
 //! Helpers for the tests of the log: a simulated disk, small segments and distinguishable entries.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use evermind_lock::command::{Action, Command, Stamp};
+use evermind_lock::command::{Action, Command, Initialize, Stamp};
 use evermind_storage::log::{LogOpenError, LogOptions, LogStore};
 use evermind_storage::testing::{InlineExecutor, SimDisk};
 use evermind_storage::types::{Entry, LogId, Proposal, TypeConfig};
@@ -63,10 +63,13 @@ pub(crate) fn entry(term: u64, index: u64, bytes: usize) -> Entry {
             },
             command: Arc::new(Command {
                 operation: None,
-                action: Action::Bootstrap {
+                action: Action::Initialize(Initialize {
+                    cluster_version: 2,
                     global_prefix: "x".repeat(bytes),
-                    initial_members: BTreeSet::new(),
-                },
+                    members: BTreeMap::new(),
+                    first_token: 0,
+                    hold_off_ms: 0,
+                }),
             }),
         })
     };

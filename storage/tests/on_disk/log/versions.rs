@@ -13,10 +13,13 @@ const RAISE: &[u8] = b"\x01\x01\x05\x01\xfb\xfc\0\x01\xfd\x12\x32\x76\xb1\xa2\x0
 /// `EndAudit`, an action of cluster version 2, from the same build.
 const END_AUDIT: &[u8] =
     b"\x02\x01\x07\x01\xfb\x72\x14\x01\xfd\x88\x45\x76\xb1\xa2\x01\0\0\x01\x01\x01\x02\x02\x17\x01\x04done";
+/// `Bootstrap`, the first command of a cluster at version 1.
+const BOOTSTRAP: &[u8] = b"\x01\x01\x02\x01\0\x01\0\0\x07\x08Evermind\x01\x01";
 
 #[tokio::test]
 async fn an_unsupported_entry_is_refused_and_the_log_stays_unchanged() {
     for (body, expected) in [
+        (BOOTSTRAP, Unsupported::TooOld),
         (RAISE, Unsupported::Development),
         (END_AUDIT, Unsupported::Development),
         (&[100, 1, 5, 0], Unsupported::TooNew(99)),

@@ -3,7 +3,7 @@
 use std::fs;
 
 use evermind_lock::record::{Record, RecordKey};
-use evermind_lock::table::LockTable;
+use evermind_lock::table::{LockTable, RestoreError};
 use evermind_storage::codec::{self, Unsupported};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord};
 use evermind_storage::state_machine::{
@@ -23,8 +23,15 @@ const BACKUP: &[u8] = b"EVMBACK\x01\x30\0\0\0\x05\x14\x7c\xd9\x01\x01\x33\x6d\x3
     \x68\x67\xd9\x53\x48\x09\x08\x84\x02\x01\x01\x06\x01\0\0\x01\x01\x01\x01\x01\xfb\x5e\x14\xfd\x87\
     \x45\x76\xb1\xa2\x01\0\0\x01\x050.1.0";
 
-fn unsupported() -> [(Vec<u8>, Unsupported); 2] {
+/// The meta record of a bootstrapped cluster at version 1.
+const VERSION_1: &[u8] =
+    b"\x01\0\0\0\x01\x01\x01\x01\0\0\x01\x01\x01\x02\x01\x08Evermind\0\0\0\0\0";
+/// The meta record of an empty table in release 0.2.0, which has version 1.
+const EMPTY: &[u8] = b"\x01\0\0\0\x01\x01\x01\x01\0\0\x01\x01\x01\0\0\0\0\0\0\0";
+
+fn unsupported() -> [(Vec<u8>, Unsupported); 3] {
     [
+        (VERSION_1.to_vec(), Unsupported::TooOld),
         (META.to_vec(), Unsupported::Development),
         ([&[100], &META[1..]].concat(), Unsupported::TooNew(99)),
     ]
@@ -86,7 +93,7 @@ fn a_backup_of_a_development_build_is_refused() {
 fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
     let template = fuzzing::records(&LockTable::new()).remove(0).1;
     // In an empty table each of the ten integers before the version takes one byte.
-    for (cluster_version, byte) in [(1, 1), (2, 3), (3, 4)] {
+    for (cluster_version, byte) in [(2, 3), (3, 4)] {
         let mut meta = template.clone();
         meta[12] = cluster_version;
         let record: Record = codec::decode(&meta).unwrap();
@@ -95,4 +102,22 @@ fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
         meta[0] = byte;
         assert_eq!(fuzzing::records(&table), [(META_KEY.to_vec(), meta)]);
     }
+}
+
+#[test]
+fn a_table_of_release_0_2_0_from_before_the_bootstrap_is_valid() {
+    let position = StateMeta {
+        last_applied: Some(LogIdRecord { term: 1, index: 1 }),
+        membership: StoredMembershipRecord::default(),
+        cluster_ms: 0,
+    };
+    let place = Place::without_sled();
+    let name = format!("{:020}-{:020}.installed", 1, 1);
+    let bytes = fuzzing::encode(&position, [(META_KEY, EMPTY)]);
+    fs::write(place.snapshot().join(name), bytes).unwrap();
+    place.start(0, 0).unwrap();
+
+    let restore = |meta| LockTable::restore([(RecordKey::Meta, codec::decode(meta).unwrap())]);
+    assert_eq!(restore(EMPTY).unwrap(), LockTable::new());
+    assert!(matches!(restore(VERSION_1), Err(RestoreError::TooOld(1))));
 }

@@ -1,0 +1,27 @@
+//! Recognises a data directory of an unsupported cluster version, without writing to it.
+//!
+//! Opening the log and the table refuses such data too. But by then the start is counted, the last
+//! segment is rewritten, and sled has changed the checkpoint.
+//!
+//! A table is built from the newest snapshot, or else from the start of the log, so only those two
+//! are read. Damage and I/O errors are left for the actual opening to report.
+
+use std::path::Path;
+
+use crate::data_dir::{DataDir, DataDirError};
+use crate::disk::Disk;
+use crate::{log, state_machine};
+
+/// Checks that this binary supports the cluster version at which the data in the directory `path`
+/// begins. Changes nothing. Blocks.
+///
+/// # Errors
+/// [`DataDirError::Unsupported`], with the file that shows the version.
+pub fn check(disk: &dyn Disk, path: &Path) -> Result<(), DataDirError> {
+    let found = state_machine::find_unsupported(disk, &DataDir::snapshot_dir(path))
+        .or_else(|| log::find_unsupported(disk, &DataDir::log_dir(path)));
+    match found {
+        Some((path, reason)) => Err(DataDirError::Unsupported { path, reason }),
+        None => Ok(()),
+    }
+}
