@@ -4,6 +4,7 @@
 //! decoding.
 
 use bytes::Bytes;
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::codec::{self, Unsupported, supported_version, version_byte};
 use evermind_storage::data_dir::DiskHistory;
@@ -90,7 +91,9 @@ pub fn word(body: &[u8]) -> bool {
             supported_version(theirs.cluster_version) == Err(Unsupported::Development);
         assert_eq!(
             ours.check(&theirs).is_ok(),
-            !is_development && (is_member || theirs.purpose == Purpose::Enrol)
+            !is_development
+                && theirs.info.cluster_version >= CLUSTER_VERSION_MIN
+                && (is_member || theirs.purpose == Purpose::Enrol)
         );
         let contact = theirs.clone().into_contact();
         assert_eq!(

@@ -265,7 +265,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
 
     async fn refuse<T>(&mut self, reason: PeerRejection) -> Result<T, HandshakeError> {
         let sent = match reason {
-            PeerRejection::DevelopmentBuild => PeerRejection::TooOld,
+            PeerRejection::DevelopmentBuild | PeerRejection::RetiredRelease => {
+                PeerRejection::TooOld
+            }
             reason => reason,
         };
         self.send(&HandshakeMessage::Refused(sent)).await?;

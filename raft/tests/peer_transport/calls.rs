@@ -86,18 +86,11 @@ async fn a_peer_with_a_new_address_is_found() {
     until("heard", || one.client.last_heard(2).is_some()).await;
 }
 
-/// An older version would treat the message as a protocol violation.
 #[tokio::test]
-async fn leader_priority_is_sent_only_to_peers_that_support_version_2() {
+async fn leader_priority_is_sent_to_a_peer() {
     let book = AddressBook::default();
-    let mut older = identity(2);
-    older.info.cluster_version = 1;
-    let older = TestNode::start(older, &book).await;
-    let newer = TestNode::start(identity(3), &book).await;
-    let one = TestNode::start(identity(1), &book).await;
-    let told = || *newer.node.preferences.lock().unwrap() == [(1, 50)];
-    until("the newer one is told", told).await;
-    // It would have come before any other call.
-    assert!(one.client.read_index(2).await.is_ok());
-    assert_eq!(*older.node.preferences.lock().unwrap(), []);
+    let two = TestNode::start(identity(2), &book).await;
+    let _one = TestNode::start(identity(1), &book).await;
+    let told = || *two.node.preferences.lock().unwrap() == [(1, 50)];
+    until("the peer is told", told).await;
 }

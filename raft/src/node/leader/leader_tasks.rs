@@ -12,9 +12,7 @@ use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
-use evermind_lock::member::Member;
 use evermind_lock::names::IdentityId;
-use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::BootstrapPlan;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::sync::oneshot;
@@ -40,28 +38,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The operator's settings that the first leader records for the whole cluster.
 pub(crate) struct Bootstrap {
-    /// The plan of the bootstrap; `None` unless this node is an initial member. A bootstrap that
-    /// release 0.1.0 coordinated has none.
+    /// The plan of the bootstrap; `None` unless this node is an initial member.
     pub(crate) plan: Option<BootstrapPlan>,
-    pub(crate) global_prefix: String,
     pub(crate) api_key: Option<(KeyHash, IdentityId)>,
     pub(crate) report: MemberReport,
-}
-
-/// Returns the highest cluster version that all members support; `None` until all have reported.
-fn common_cluster_version(table: &LockTable, actions: &[Action]) -> Option<u8> {
-    let known = |member: &Member| {
-        let reported = actions.iter().find_map(|action| match action {
-            Action::RecordMember(report) if report.node == member.node => {
-                Some(report.info.cluster_version)
-            }
-            _ => None,
-        });
-        reported.or(member.disk.map(|_| member.info.cluster_version))
-    };
-    let cluster_versions: Option<Vec<u8>> = table.members().map(known).collect();
-    // There is no member before the bootstrap.
-    cluster_versions?.into_iter().min()
 }
 
 pub(crate) struct LeaderTasks {
@@ -71,8 +51,6 @@ pub(crate) struct LeaderTasks {
     dead_after: Duration,
     /// True if Raft has rejected a proposal since the leader's loop last read this flag.
     is_rejected: Arc<AtomicBool>,
-    /// True if this leader has bootstrapped a new cluster but not yet set the cluster version.
-    is_new: AtomicBool,
     /// The nodes (id and start count) for which a `DetachNode` command is in flight. The command
     /// marks a failed node's queued acquires as disconnected.
     detaching: InProgress<(NodeId, u64)>,
@@ -91,7 +69,6 @@ impl LeaderTasks {
             bootstrap,
             dead_after,
             is_rejected: Arc::default(),
-            is_new: AtomicBool::default(),
             detaching: InProgress::default(),
         }
     }
@@ -224,13 +201,13 @@ impl LeaderTasks {
         propose(&self.state.clock, &self.raft, term, command, on_result).await
     }
 
-    /// Proposes the plan of the bootstrap, unless it is applied. Returns `true` if it is applied, or
-    /// there is none. Nothing else may be proposed before: an API key would allow grants that ignore
-    /// the first token and the hold-off.
+    /// Proposes the plan of the bootstrap, unless it is applied. Returns `true` if it is applied.
+    /// Nothing else may be proposed before: an API key would allow grants that ignore the first
+    /// token and the hold-off.
     async fn initialize(&self, term: u64) -> bool {
         let is_applied = || (self.state.table).read(|table| table.global_prefix().is_some());
         let Some(plan) = self.bootstrap.plan.as_ref().filter(|_| !is_applied()) else {
-            return true;
+            return is_applied();
         };
         let members = plan.members.iter().map(|member| {
             let (name, peer) = (member.name.clone(), member.peer.clone());
@@ -259,20 +236,8 @@ impl LeaderTasks {
         }
         let mut reports = self.state.peers.reports();
         reports.push(self.bootstrap.report.clone());
-        let initial_members = {
-            let metrics = self.raft.metrics();
-            let membership = Arc::clone(&metrics.borrow_watched().membership_config);
-            membership.membership().voter_ids().collect()
-        };
         let actions = self.state.table.read(|table| {
             let mut actions = Vec::new();
-            if table.global_prefix().is_none() {
-                self.is_new.store(true, Ordering::Relaxed);
-                actions.push(Action::Bootstrap {
-                    global_prefix: self.bootstrap.global_prefix.clone(),
-                    initial_members,
-                });
-            }
             if let Some((hash, identity)) = &self.bootstrap.api_key
                 && table.api_key(hash).is_none()
                 && !table.is_refused(hash, identity)
@@ -292,15 +257,6 @@ impl LeaderTasks {
                     });
                 if is_due {
                     actions.push(Action::RecordMember(report));
-                }
-            }
-            // A new cluster has never run an older binary, so its version is raised automatically.
-            if self.is_new.load(Ordering::Relaxed)
-                && let Some(cluster_version) = common_cluster_version(table, &actions)
-            {
-                self.is_new.store(false, Ordering::Relaxed);
-                if cluster_version > table.cluster_version() {
-                    actions.push(Action::RaiseClusterVersion(cluster_version));
                 }
             }
             actions

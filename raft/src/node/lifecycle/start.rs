@@ -254,7 +254,6 @@ async fn finish_bootstrap(
 /// Returns the initial cluster settings, which this node proposes as leader if they are missing.
 fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
     Bootstrap {
-        global_prefix: config.global_prefix.clone(),
         plan: dir.plan().cloned(),
         api_key: config.bootstrap_key.clone(),
         report: MemberReport {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_2;
 use evermind_lock::command::{Action, NodeId};
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
@@ -15,16 +14,10 @@ use crate::peer::{PeerEndpoint, host_of};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Records `name` as soon as the cluster can store it. Returns when this member has a name.
+/// Records `name` as soon as it is free. Returns when this member has a name.
 pub(crate) async fn run(state: Arc<NodeState>, endpoint: Arc<PeerEndpoint>, name: NodeName) {
     let node = state.id;
-    let (mut applied, mut members) = (state.applied.subscribe(), state.members.subscribe());
-    while state.table.read(LockTable::cluster_version) < CLUSTER_VERSION_2 {
-        if applied.changed().await.is_err() {
-            return;
-        }
-        sleep(RETRY_AFTER / 10).await;
-    }
+    let mut members = state.members.subscribe();
     loop {
         members.mark_unchanged();
         if state.table.read(|table| table.member_name(node).is_some()) {

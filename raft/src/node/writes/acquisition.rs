@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::{Acquire, Action, Attachment, OpId};
-use evermind_lock::description::Description;
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::Outcome;
@@ -20,9 +19,6 @@ use super::operations::Answer;
 use super::write_limits::{Admitted, ConcurrencyLimit};
 use super::writer::{Submitted, Writer};
 use crate::api::NodeError;
-
-/// The first cluster version that supports lock options and descriptions.
-const DETAILED: u8 = 2;
 
 /// An acquire request in progress. Dropping it before [`Acquisition::delivered`] is called removes
 /// the request from the lock's queue, or releases the lock if it was already granted.
@@ -54,24 +50,13 @@ enum Stage {
 }
 
 impl Acquisition {
-    /// Submits an acquire as soon as the tenant's concurrency limit allows. If the cluster
-    /// version is below 2, the acquire's description is discarded, and an acquire with lock options
-    /// is refused.
+    /// Submits an acquire as soon as the tenant's concurrency limit allows.
     pub(crate) fn start(
         writer: &Arc<Writer>,
-        mut acquire: Acquire,
+        acquire: Acquire,
         resource: Resource,
         limit: ConcurrencyLimit,
     ) -> Self {
-        let mut refusal = None;
-        if !acquire.claim.is_plain() {
-            match writer.require_cluster_version(DETAILED) {
-                Err(NodeError::NotUpgraded) if !acquire.claim.has_options() => {
-                    acquire.claim.description = Description::default();
-                }
-                checked => refusal = checked.err(),
-            }
-        }
         let since = writer.clock.since_boot();
         let mut acquisition = Self {
             writer: Arc::clone(writer),
@@ -85,9 +70,7 @@ impl Acquisition {
                 since,
             }),
         };
-        acquisition.stage = if let Some(error) = refusal {
-            Stage::Refused(error)
-        } else if let Some(admitted) = acquisition.limit.try_enter() {
+        acquisition.stage = if let Some(admitted) = acquisition.limit.try_enter() {
             acquisition.submit(acquire, admitted)
         } else {
             let writer = Arc::clone(writer);

@@ -2,6 +2,7 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
+use evermind_storage::codec::Unsupported;
 use openraft::base::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,10 @@ pub enum PeerRejection {
          rules; hint: run that build on all nodes, or create a new cluster"
     )]
     DevelopmentBuild,
+    /// The node supports only cluster version 1. It cannot decode this rejection, so
+    /// [`PeerRejection::TooOld`] is sent to it instead.
+    #[error("it runs release 0.1.0, which is no longer supported; hint: {}", Unsupported::TooOld.hint())]
+    RetiredRelease,
 }
 
 impl PeerRejection {

@@ -6,7 +6,7 @@
 //! version of openraft does not change the format.
 
 use bytes::{Buf, Bytes};
-use evermind_lock::cluster_version::CLUSTER_VERSION_1;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_2};
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
@@ -118,18 +118,15 @@ pub(crate) enum Call {
     HandOver(Option<NodeId>),
     /// Reports that the sender has synced its log to disk up to this committed entry.
     Synced(LogIdRecord),
-    /// Reports the sender's priority for leadership, from 0 to 100. Needs cluster version 2.
+    /// Reports the sender's priority for leadership, from 0 to 100.
     LeaderPreference(u8),
 }
-
-/// The first cluster version that supports [`Call::LeaderPreference`].
-pub(crate) const LEADER_PREFERENCE_VERSION: u8 = 2;
 
 impl Call {
     /// Returns the cluster version that a peer must support to understand this call.
     pub(crate) fn cluster_version(&self) -> u8 {
         match self {
-            Call::LeaderPreference(_) => LEADER_PREFERENCE_VERSION,
+            Call::LeaderPreference(_) => CLUSTER_VERSION_2,
             _ => CLUSTER_VERSION_1,
         }
     }

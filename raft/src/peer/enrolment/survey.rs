@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::cluster_version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
 use futures_util::future::join_all;
@@ -100,26 +100,19 @@ async fn survey_one(
         has_leader: true,
         ..Succession::default()
     };
-    let survey = if contact.info.cluster_version < CLUSTER_VERSION_2 {
-        // Release 0.1.0 would log the request as a protocol violation.
-        Survey {
-            cluster: contact.cluster,
-            ..Survey::default()
-        }
+
+    let request = if contact.info.cluster_version < CLUSTER_VERSION_3 {
+        EnrolRequest::Survey
     } else {
-        let request = if contact.info.cluster_version < CLUSTER_VERSION_3 {
-            EnrolRequest::Survey
-        } else {
-            EnrolRequest::FullSurvey
-        };
-        match call(&mut reader, &mut writer, &request, limit).await? {
-            EnrolReply::FullSurvey(survey, reported) => {
-                succession = reported;
-                survey
-            }
-            EnrolReply::Survey(survey) => survey,
-            _ => return Err(SurveyError::Unexpected),
+        EnrolRequest::FullSurvey
+    };
+    let survey = match call(&mut reader, &mut writer, &request, limit).await? {
+        EnrolReply::FullSurvey(survey, reported) => {
+            succession = reported;
+            survey
         }
+        EnrolReply::Survey(survey) => survey,
+        _ => return Err(SurveyError::Unexpected),
     };
     let host = host_of(address);
     let name = survey.name.as_ref().map_or(host, NodeName::as_str);

@@ -1,5 +1,6 @@
 //! The messages of the handshake.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::codec::{self, Unsupported};
@@ -62,6 +63,9 @@ impl Hello {
         if codec::supported_version(theirs.cluster_version) == Err(Unsupported::Development) {
             // Also for a join, which would add a member that can never connect.
             Err(PeerRejection::DevelopmentBuild)
+        } else if theirs.info.cluster_version < CLUSTER_VERSION_MIN {
+            // The binary decides, not its table: an empty table of release 0.2.0 reports version 1.
+            Err(PeerRejection::RetiredRelease)
         } else if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
             // One of the two may have neither a cluster nor an id.
             if theirs.secret == self.secret {

@@ -117,13 +117,31 @@ async fn a_development_build_at_cluster_version_2_is_refused() {
     }
 }
 
+#[tokio::test]
+async fn release_0_1_0_is_refused() {
+    for purpose in [Purpose::Control, Purpose::Enrol] {
+        let (mut old, accepting) = real(2, None);
+        let mut theirs = Hello {
+            cluster_version: 1,
+            purpose,
+            ..hello(1, 2)
+        };
+        theirs.info.cluster_version = 1;
+        old.send(&HandshakeMessage::Hello(Box::new(theirs))).await;
+        let (error, reply) = tokio::join!(accepting, old.receive());
+        assert_eq!(reply, HandshakeMessage::Refused(PeerRejection::TooOld));
+        assert!(error.to_string().contains("with release 0.2.0"), "{error}");
+    }
+}
+
 #[test]
-fn only_cluster_version_1_admits_release_0_1_0() {
+fn only_cluster_version_2_admits_an_empty_node_of_release_0_2_0() {
     let mut old = hello(2, 1);
-    old.info.cluster_version = 1;
+    old.cluster_version = 1;
+    old.info.cluster_version = 2;
     let mut ours = hello(1, 2);
-    assert_eq!((ours.cluster_version, ours.check(&old)), (1, Ok(())));
-    ours.cluster_version = evermind_storage::codec::version_byte(2);
+    assert_eq!(ours.check(&old), Ok(()));
+    ours.cluster_version = evermind_storage::codec::version_byte(3);
     assert_eq!(ours.check(&old), Err(PeerRejection::TooOld));
     assert_eq!(ours.check(&hello(2, 1)), Ok(()));
 }

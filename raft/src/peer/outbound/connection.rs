@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 
 use super::dial::dial;
 use super::error::ConnectionError;
-use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame::FrameReader;
 use crate::peer::codec::frame_writer::{Closed, FrameWriter, NotQueued};
 use crate::peer::codec::messages::{Kind, MessageError};
@@ -30,7 +29,7 @@ pub(in crate::peer) trait OutboundProtocol: Send + Sync + 'static {
     const QUEUE_FRAMES: usize;
     fn open(requests: RequestSender) -> Self;
     /// Called once after the handshake, to send frames that must precede all requests.
-    fn on_open(&self, _endpoint: &PeerEndpoint, _peer: &Contact) {}
+    fn on_open(&self, _endpoint: &PeerEndpoint) {}
     fn is_waiting(&self) -> bool;
     fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
         Ok(())
@@ -104,7 +103,7 @@ pub(super) async fn connect<P: OutboundProtocol>(
             break;
         }
     }
-    let (reader, writer, peer) = connected?;
+    let (reader, writer, _) = connected?;
     PeerStats::count(&endpoint.stats.dialed);
     let liveness = endpoint.liveness(node);
     liveness.record(Instant::now());
@@ -114,7 +113,7 @@ pub(super) async fn connect<P: OutboundProtocol>(
         writer: writer.clone(),
         activity: activity.clone(),
     }));
-    protocol.on_open(endpoint, &peer);
+    protocol.on_open(endpoint);
     Ok(OutboundConnection {
         protocol,
         reader,

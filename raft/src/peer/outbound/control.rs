@@ -7,10 +7,9 @@ use tokio::time::timeout;
 
 use super::connection::{OutboundProtocol, RequestSender};
 use super::in_flight::{InFlight, InFlightRequest, NotOpened};
-use crate::peer::auth::identity::Contact;
 use crate::peer::codec::frame_writer::NotQueued;
 use crate::peer::codec::messages::{
-    Call, CallFrame, Kind, LEADER_PREFERENCE_VERSION, MessageError, Reply, ReplyFrame, decode,
+    Call, CallFrame, Kind, MessageError, Reply, ReplyFrame, decode,
 };
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
@@ -76,10 +75,8 @@ impl OutboundProtocol for Control {
         }
     }
 
-    fn on_open(&self, endpoint: &PeerEndpoint, peer: &Contact) {
-        if peer.info.cluster_version >= LEADER_PREFERENCE_VERSION {
-            self.tell(Call::LeaderPreference(endpoint.leader_preference));
-        }
+    fn on_open(&self, endpoint: &PeerEndpoint) {
+        self.tell(Call::LeaderPreference(endpoint.leader_preference));
     }
 
     fn is_waiting(&self) -> bool {

@@ -97,7 +97,7 @@ async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
     // Seeds whose log is not applied yet report no members, and so cannot tell.
     if seeds.iter().all(|seed| seed.survey.members.is_empty()) {
         waiting.set_usual_reason(format!(
-            "the data directory of {name} is empty, and the cluster of its seeds is still starting, or runs release 0.1.0"
+            "the data directory of {name} is empty, and the cluster of its seeds is still starting"
         ));
         return None;
     }

@@ -49,9 +49,10 @@ pub(super) async fn audited(
         details: audit_text(details),
     };
     let event = match decide(state, Action::BeginAudit(entry)).await {
-        Ok(Outcome::Audited(event)) => Some(event),
-        // The cluster version has no audit log.
-        Ok(_) | Err(NodeError::NotUpgraded) => None,
+        Ok(Outcome::Audited(event)) => event,
+        Ok(other) => {
+            return EnrolReply::NotNow(format!("the audit log cannot be written: {other:?}"));
+        }
         Err(error) => return not_now(&error),
     };
     let (reply, text) = match add.await {
@@ -72,15 +73,13 @@ pub(super) async fn audited(
         // outcome, because the node may have joined.
         Err(error) => return not_now(&error),
     };
-    if let Some(event) = event {
-        let outcome = audit_text(&text);
-        let ended = decide(state, Action::EndAudit { event, outcome }).await;
-        if ended.is_err() {
-            tracing::warn!(
-                event = event.0,
-                "failed to record the outcome of a join in the audit log"
-            );
-        }
+    let outcome = audit_text(&text);
+    let ended = decide(state, Action::EndAudit { event, outcome }).await;
+    if ended.is_err() {
+        tracing::warn!(
+            event = event.0,
+            "failed to record the outcome of a join in the audit log"
+        );
     }
     reply
 }

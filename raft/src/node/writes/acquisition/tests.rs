@@ -184,12 +184,7 @@ async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
 #[tokio::test]
 async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
     let (writer, _queue) = testing::writer();
-    let refusal = async || {
-        let mut acquire = resumable(false).acquire;
-        acquire.claim.max_hold_ms = Some(5_000);
-        let mut acquisition = Acquisition::start(&writer, acquire, resource(), limit());
-        acquisition.decision().await.unwrap_err()
-    };
+    let refusal = async || writer.decide(Action::RewindDate(0)).await.unwrap_err();
     assert!(matches!(refusal().await, NodeError::NoLeader { .. }));
     writer.caught_up();
     assert!(matches!(refusal().await, NodeError::NotUpgraded));
