@@ -10,7 +10,7 @@ use super::locks::grant::Grant;
 use super::locks::grants::Grants;
 use super::locks::lock::SharedLock;
 use super::locks::{Contention, Due};
-use super::shares::Shares;
+use super::pool_usage::PoolUsage;
 use crate::collections::{CowMap, FairQueue, HashKey};
 use crate::ensure::ensure;
 use crate::ids::{KeyId, SessionId};
@@ -40,9 +40,9 @@ pub(crate) struct Index {
     pub(crate) urgent: FairQueue<IdentityId, SessionId>,
     by_number: BTreeMap<(IdentityId, u64), SessionId>,
     claims: BTreeMap<SessionId, Claims>,
-    of_identity: Shares,
-    of_api_key: Shares<KeyId>,
-    text_bytes: Shares,
+    of_identity: PoolUsage,
+    of_api_key: PoolUsage<KeyId>,
+    text_bytes: PoolUsage,
 }
 
 fn last_ms(session: &Session) -> u64 {

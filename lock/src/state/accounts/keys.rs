@@ -7,7 +7,7 @@ use crate::licence::ApiKey;
 use crate::limits::{API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX};
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
-use crate::state::shares::has_room;
+use crate::state::pool_usage::has_room;
 
 impl Accounts {
     /// Adds an API key from the node configuration. If the licence has too many API keys, deletes

@@ -21,7 +21,7 @@ use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{ClientKey, RequestId};
 use crate::state::changed::Changed;
-use crate::state::shares::Shares;
+use crate::state::pool_usage::PoolUsage;
 
 /// The most recent interval without log entries that exceeded [`LOG_GAP_MS`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,8 +55,8 @@ pub(crate) struct Clients {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     checks: ChunkedMap<ClientKey>,
-    clients: Shares,
-    operations: Shares,
+    clients: PoolUsage,
+    operations: PoolUsage,
     /// The clients that have abandoned an acquire which still waits.
     with_settled_waits: BTreeSet<ClientKey>,
 }

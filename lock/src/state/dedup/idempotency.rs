@@ -13,7 +13,7 @@ use crate::names::{IdentityId, Key};
 use crate::outcome::{Limit, Refusal};
 use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
 use crate::state::changed::Changed;
-use crate::state::shares::Shares;
+use crate::state::pool_usage::PoolUsage;
 
 /// The stored state of a request with an `Idempotency-Key`, from which retries are answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,14 +28,14 @@ pub struct IdempotencyRecord {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     deadlines: ChunkedMap<DedupId>,
-    shares: Shares,
+    usage: PoolUsage,
     /// The number of records keyed by text rather than by digest.
     texts: usize,
 }
 
 impl Index {
     fn count(&mut self, id: &DedupId, before: usize, after: usize) {
-        self.shares.change(id.identity(), before, after);
+        self.usage.change(id.identity(), before, after);
         if matches!(id, DedupId::Text(_)) {
             self.texts = self.texts + after - before;
         }
@@ -102,7 +102,7 @@ impl IdempotencyRecords {
     }
 
     pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
-        self.index.shares.own(identity)
+        self.index.usage.own(identity)
     }
 
     pub(super) fn look_up(
@@ -125,7 +125,7 @@ impl IdempotencyRecords {
             },
             None if !self
                 .index
-                .shares
+                .usage
                 .has_room(id.identity(), 1, IDEMPOTENCY_KEYS_MAX) =>
             {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
@@ -252,7 +252,7 @@ mod tests {
         let mut records = IdempotencyRecords::new(HashKey::default());
         for number in 0..tenant_count {
             let identity = IdentityId::new(&number.to_string()).unwrap();
-            records.index.shares.change(&identity, 0, each);
+            records.index.usage.change(&identity, 0, each);
         }
         let id = DedupId::Digest(DigestId {
             digest: KeyDigest([1; 16]),

@@ -15,7 +15,7 @@ use crate::limits::{
 use crate::names::{Holder, IdentityId, Owner, Reason, Resource};
 use crate::outcome::Refusal;
 use crate::state::changed::Changed;
-use crate::state::shares::Shares;
+use crate::state::pool_usage::PoolUsage;
 use crate::view::ForcedView;
 
 /// The record of a forced release, kept so that the former holder can be told the reason.
@@ -40,7 +40,7 @@ pub(crate) struct ForcedReleases {
     ends: FairQueue<IdentityId, (u64, ClaimId)>,
     /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,
-    shares: Shares,
+    usage: PoolUsage,
     pub(crate) changed: Changed<ClaimId>,
 }
 
@@ -55,7 +55,7 @@ impl ForcedReleases {
 
     fn index(&mut self, id: &ClaimId, release: &ForcedRelease) {
         let (identity, token) = (&id.resource.identity, release.fencing_token);
-        self.shares.change(identity, 0, 1);
+        self.usage.change(identity, 0, 1);
         (self.ends).insert(identity, release.until_ms, (token, id.clone()));
         if let Some(session) = release.session {
             self.of_session.insert((session, token), id.clone());
@@ -87,8 +87,8 @@ impl ForcedReleases {
                 .of_lock(new)
                 .min_by_key(|(_, release)| (release.until_ms, release.fencing_token));
             first.map(|(id, _)| id)
-        } else if self.shares.own(identity) >= FORCED_RELEASES_PER_IDENTITY_MAX
-            || !self.shares.has_room(identity, 1, FORCED_RELEASES_MAX)
+        } else if self.usage.own(identity) >= FORCED_RELEASES_PER_IDENTITY_MAX
+            || !self.usage.has_room(identity, 1, FORCED_RELEASES_MAX)
         {
             let is_full = self.records.len() >= FORCED_RELEASES_MAX;
             first(Some(identity)).or_else(|| first(None).filter(|_| is_full))
@@ -166,7 +166,7 @@ impl ForcedReleases {
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
             let (identity, token) = (&id.resource.identity, release.fencing_token);
             (self.ends).remove(identity, release.until_ms, (token, id.clone()));
-            self.shares.change(identity, 1, 0);
+            self.usage.change(identity, 1, 0);
             if let Some(session) = release.session {
                 self.of_session.remove(&(session, token));
             }
@@ -178,7 +178,7 @@ impl ForcedReleases {
         let restored = Self::restore(Arc::clone(&self.records));
         restored.ends == self.ends
             && restored.of_session == self.of_session
-            && restored.shares == self.shares
+            && restored.usage == self.usage
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {

@@ -10,7 +10,7 @@ use crate::limits::{PINNED_LIMIT_MS, PINNED_LIMITS_MAX, PINNED_LIMITS_PER_IDENTI
 use crate::names::Resource;
 use crate::outcome::Limit;
 use crate::state::changed::Changed;
-use crate::state::shares::Shares;
+use crate::state::pool_usage::PoolUsage;
 
 /// A semaphore limit set by an administrative request. It overrides the limit in acquire requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct PinnedLimit {
 pub(crate) struct PinnedLimits {
     records: CowMap<Resource, PinnedLimit>,
     ends: BTreeSet<(u64, Resource)>,
-    shares: Shares,
+    usage: PoolUsage,
     pub(crate) changed: Changed<Resource>,
 }
 
@@ -35,16 +35,16 @@ impl PinnedLimits {
     }
 
     pub(crate) fn restore(records: CowMap<Resource, PinnedLimit>) -> Self {
-        let mut shares = Shares::default();
+        let mut usage = PoolUsage::default();
         let mut ends = BTreeSet::new();
         for (resource, pinned) in records.iter() {
-            shares.change(&resource.identity, 0, 1);
+            usage.change(&resource.identity, 0, 1);
             ends.insert((pinned.until_ms, resource.clone()));
         }
         Self {
             records,
             ends,
-            shares,
+            usage,
             changed: Changed::default(),
         }
     }
@@ -64,8 +64,8 @@ impl PinnedLimits {
     /// Returns the capacity limit that storing an override for this semaphore would exceed, if any.
     pub(crate) fn limit(&self, resource: &Resource) -> Option<Limit> {
         let identity = &resource.identity;
-        let is_full = self.shares.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX
-            || !self.shares.has_room(identity, 1, PINNED_LIMITS_MAX);
+        let is_full = self.usage.own(identity) >= PINNED_LIMITS_PER_IDENTITY_MAX
+            || !self.usage.has_room(identity, 1, PINNED_LIMITS_MAX);
         (is_full && self.get(resource).is_none()).then_some(Limit::PinnedLimits)
     }
 
@@ -76,7 +76,7 @@ impl PinnedLimits {
         if let Some(before) = self.records.insert(resource.clone(), pinned) {
             self.ends.remove(&(before.until_ms, resource.clone()));
         } else {
-            self.shares.change(&resource.identity, 0, 1);
+            self.usage.change(&resource.identity, 0, 1);
         }
         self.ends.insert((until_ms, resource.clone()));
         self.changed.insert(resource.clone());
@@ -85,7 +85,7 @@ impl PinnedLimits {
     pub(crate) fn remove(&mut self, resource: &Resource) {
         if let Some(before) = self.records.remove(resource) {
             self.ends.remove(&(before.until_ms, resource.clone()));
-            self.shares.change(&resource.identity, 1, 0);
+            self.usage.change(&resource.identity, 1, 0);
             self.changed.insert(resource.clone());
         }
     }
@@ -99,7 +99,7 @@ impl PinnedLimits {
 
     pub(crate) fn is_index_true(&self) -> bool {
         let restored = Self::restore(self.records.clone());
-        restored.ends == self.ends && restored.shares == self.shares
+        restored.ends == self.ends && restored.usage == self.usage
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {

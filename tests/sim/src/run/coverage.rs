@@ -100,7 +100,7 @@ const SITUATIONS: &[&str] = &[
 const BOUNDS: &str = "lock/tests/rules/bounds.rs";
 const POOLS: &str = "lock/tests/rules/pools.rs";
 const TENANTS: &str = "lock/tests/rules/tenants.rs";
-const SHARES: &str = "lock/src/state/shares.rs";
+const POOL_USAGE: &str = "lock/src/state/pool_usage.rs";
 
 /// The refusals that cannot occur in a simulated log, each with the file of its test.
 const EXEMPT: &[(&str, &str)] = &[
@@ -132,11 +132,11 @@ const EXEMPT: &[(&str, &str)] = &[
     ("LimitReached WaitersPerIdentity", BOUNDS),
     ("LimitReached WaitersPerResource", BOUNDS),
     // Each needs over 500,000 objects. No test fills these pools; one tests the rule of their shares.
-    ("LimitReached ClaimBytes", SHARES),
-    ("LimitReached Clients", SHARES),
-    ("LimitReached IdempotencyKeys", SHARES),
-    ("LimitReached Locks", SHARES),
-    ("LimitReached LocksPerIdentity", SHARES),
+    ("LimitReached ClaimBytes", POOL_USAGE),
+    ("LimitReached Clients", POOL_USAGE),
+    ("LimitReached IdempotencyKeys", POOL_USAGE),
+    ("LimitReached Locks", POOL_USAGE),
+    ("LimitReached LocksPerIdentity", POOL_USAGE),
 ];
 
 fn is_exempt(name: &str) -> bool {

@@ -22,12 +22,12 @@ pub(super) fn has_room(own: usize, total: usize, new: usize, capacity: usize) ->
 /// The usage of a limited capacity that several users share, in total and per user. `K` identifies
 /// a user, which by default is a tenant.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Shares<K = IdentityId> {
+pub(super) struct PoolUsage<K = IdentityId> {
     all: usize,
     of_user: BTreeMap<K, usize>,
 }
 
-impl<K> Default for Shares<K> {
+impl<K> Default for PoolUsage<K> {
     fn default() -> Self {
         Self {
             all: 0,
@@ -36,7 +36,7 @@ impl<K> Default for Shares<K> {
     }
 }
 
-impl<K: Ord + Clone> Shares<K> {
+impl<K: Ord + Clone> PoolUsage<K> {
     pub(super) fn change(&mut self, user: &K, removed: usize, added: usize) {
         if removed == added {
             return;
@@ -77,13 +77,14 @@ mod tests {
 
     #[test]
     fn a_hundred_greedy_tenants_leave_room_for_a_newcomer() {
-        let (mut shares, capacity) = (Shares::default(), 1 << 17);
+        let mut usage = PoolUsage::default();
+        let capacity = 1 << 17;
         for tenant in 0..100 {
-            while shares.has_room(&tenant, 1, capacity) {
-                shares.change(&tenant, 0, 1);
+            while usage.has_room(&tenant, 1, capacity) {
+                usage.change(&tenant, 0, 1);
             }
         }
-        assert_eq!(shares.own(&0), capacity / 2);
-        assert!(shares.has_room(&100, capacity / SMALL_TENANT_DIVISOR, capacity));
+        assert_eq!(usage.own(&0), capacity / 2);
+        assert!(usage.has_room(&100, capacity / SMALL_TENANT_DIVISOR, capacity));
     }
 }
