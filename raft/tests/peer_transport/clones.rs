@@ -13,7 +13,7 @@ async fn next_start(one: &TestNode) -> TestNode {
 }
 
 fn has_met(node: &TestNode, start: u128) -> bool {
-    let contacts = node.gate.contacts.lock().unwrap();
+    let contacts = node.admission.contacts.lock().unwrap();
     contacts.iter().any(|peer| peer.history.start == start)
 }
 
@@ -23,12 +23,12 @@ async fn a_new_start_is_refused_while_the_earlier_one_answers() {
     until("node 1 meets the original", || has_met(&one, 0)).await;
     let clone = next_start(&one).await;
     until("the clone is refused", || {
-        let refused = clone.gate.refused.lock().unwrap();
+        let refused = clone.admission.refused.lock().unwrap();
         refused.contains(&(1, PeerRejection::OlderCopy))
     })
     .await;
     assert!(!has_met(&one, 1));
-    assert!(original.gate.refused.lock().unwrap().is_empty());
+    assert!(original.admission.refused.lock().unwrap().is_empty());
 }
 
 /// After a power cut the old address is silent, and the old connections look open.
@@ -45,6 +45,6 @@ async fn a_restart_is_admitted_at_its_first_attempt_while_the_old_address_is_sil
     book.set(2, silent.local_addr().unwrap().to_string());
     let restarted = next_start(&one).await;
     until("node 1 admits the restart", || has_met(&one, 1)).await;
-    assert!(restarted.gate.refused.lock().unwrap().is_empty());
+    assert!(restarted.admission.refused.lock().unwrap().is_empty());
     assert_eq!(one.endpoint.stats().snapshot().too_slow, 0);
 }

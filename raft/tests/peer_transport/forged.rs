@@ -160,10 +160,10 @@ async fn a_node_that_is_not_a_member_is_refused() {
     let book = evermind_raft::peer::AddressBook::new([(1, one.address.clone())]);
     let stranger = TestNode::start(identity(99), &book).await;
     until("refused", || {
-        let refused = stranger.gate.refused.lock().unwrap();
+        let refused = stranger.admission.refused.lock().unwrap();
         refused.contains(&(1, PeerRejection::NotAMember))
     })
     .await;
-    let contacts = one.gate.contacts.lock().unwrap();
+    let contacts = one.admission.contacts.lock().unwrap();
     assert!(contacts.iter().all(|contact| contact.node != 99));
 }

@@ -19,7 +19,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex, split};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{Bytewise, FakeNode, Gate, Shared, append, command, config, identity};
+use crate::support::{
+    Bytewise, FakeAdmission, FakeNode, Shared, append, command, config, identity,
+};
 
 fn bounds() -> PeerConfig {
     PeerConfig {
@@ -98,11 +100,15 @@ fn cuttable(bounds: &PeerConfig) -> Line {
     let cut = Arc::new(AtomicBool::new(false));
     let slow = Arc::new(AtomicBool::new(false));
     let book = AddressBook::new([(1, "one".into()), (2, "two".into())]);
-    let mut two = PeerEndpoint::new(identity(2), book.clone(), Arc::new(Gate::default()));
+    let mut two = PeerEndpoint::new(
+        identity(2),
+        book.clone(),
+        Arc::new(FakeAdmission::default()),
+    );
     two.config = bounds.clone();
     let node = Arc::new(FakeNode::new());
     let server = serve(Arc::new(two), Ends(ends), Arc::new(Shared(node.clone())));
-    let mut one = PeerEndpoint::new(identity(1), book, Arc::new(Gate::default()));
+    let mut one = PeerEndpoint::new(identity(1), book, Arc::new(FakeAdmission::default()));
     one.config = bounds.clone();
     one.connector = Arc::new(Wire {
         far,

@@ -40,13 +40,13 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[derive(Default)]
-pub(crate) struct Gate {
+pub(crate) struct FakeAdmission {
     pub(crate) disks: Mutex<BTreeMap<NodeId, u128>>,
     pub(crate) contacts: Mutex<Vec<Contact>>,
     pub(crate) refused: Mutex<Vec<(NodeId, PeerRejection)>>,
 }
 
-impl Admission for Gate {
+impl Admission for FakeAdmission {
     fn admit<'a>(&'a self, peer: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>> {
         let disks = self.disks.lock().unwrap();
         let admitted = match disks.get(&peer.node) {
@@ -293,7 +293,7 @@ pub(crate) fn identity(node: NodeId) -> Identity {
 
 pub(crate) struct TestNode {
     pub(crate) endpoint: Arc<PeerEndpoint>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) admission: Arc<FakeAdmission>,
     pub(crate) node: Arc<FakeNode>,
     pub(crate) client: PeerClient,
     pub(crate) address: String,
@@ -315,8 +315,8 @@ impl TestNode {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         book.set(identity.node, address.clone());
-        let gate = Arc::new(Gate::default());
-        let mut endpoint = PeerEndpoint::new(identity, book.clone(), gate.clone());
+        let admission = Arc::new(FakeAdmission::default());
+        let mut endpoint = PeerEndpoint::new(identity, book.clone(), admission.clone());
         endpoint.config = config();
         change(&mut endpoint);
         let endpoint = Arc::new(endpoint);
@@ -325,7 +325,7 @@ impl TestNode {
         Self {
             client: PeerClient::new(endpoint.clone()),
             endpoint,
-            gate,
+            admission,
             node,
             address,
             server: Some(server),
