@@ -2,12 +2,10 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
-use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{Acquire, Action, NodeId};
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{IdentityId, Key};
@@ -16,7 +14,6 @@ use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{ClusterStatus, Consistency, NodeError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
-use evermind_raft::peer::Replaces;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 /// The operations that the HTTP API needs from a node. Implemented by [`Node`], and by a fake node
@@ -76,16 +73,6 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// Returns `true` if the node is in this condition.
     fn is(&self, condition: Condition) -> bool;
-
-    /// Creates a token that lets up to `uses` nodes join the cluster within `ttl`. Fails if the
-    /// cluster version is too low for the requested `replaces` option. A single-use token also
-    /// reserves a node id, and the call fails if that is not possible.
-    fn join_token(
-        &self,
-        uses: u32,
-        ttl: Duration,
-        replaces: Replaces,
-    ) -> impl Future<Output = Result<NewJoinToken, NodeError>> + Send;
 
     /// Transfers leadership to the node `to`, or to any other voter if `to` is `None`. Fails if
     /// there is no leader, or if the transfer does not complete.
@@ -154,17 +141,6 @@ pub struct NodeStatus {
     pub cluster: ClusterStatus,
     /// The node's counters and gauges.
     pub metrics: NodeMetrics,
-}
-
-/// A new join token. Does not implement `Debug`, so that the secret cannot be logged by accident.
-#[derive(Clone, PartialEq, Eq)]
-pub struct NewJoinToken {
-    /// The secret that a joining node presents.
-    pub token: String,
-    /// The expiry of the token, as Unix time in ms.
-    pub expires_ms: u64,
-    /// The id reserved for the joining node; `None` if no id is reserved.
-    pub node: Option<NodeId>,
 }
 
 impl Backend for Node {
@@ -241,32 +217,6 @@ impl Backend for Node {
             Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }
-    }
-
-    async fn join_token(
-        &self,
-        uses: u32,
-        ttl: Duration,
-        replaces: Replaces,
-    ) -> Result<NewJoinToken, NodeError> {
-        if replaces != Replaces::ByAddress
-            && self.read_local(LockTable::cluster_version) == CLUSTER_VERSION_MIN
-        {
-            return Err(NodeError::NotUpgraded);
-        }
-        let (token, expires_ms) = Node::join_token(self, uses, ttl, replaces);
-        // A certificate contains the node id, so a single-use token reserves one. With a multi-use
-        // token, nodes get their ids as they join.
-        let node = if uses == 1 {
-            self.reserve_id(&token).await?
-        } else {
-            None
-        };
-        Ok(NewJoinToken {
-            token: token.to_string(),
-            expires_ms,
-            node,
-        })
     }
 
     async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {

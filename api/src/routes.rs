@@ -114,7 +114,6 @@ documented_routes! {
     "/admin/cluster/bootstrap" => post(bootstrap::create);
     "/admin/cluster/first-key" => post(bootstrap::first_key);
     "/admin/cluster/names/{name}" => put(names::change_name);
-    "/admin/cluster/tokens" => post(cluster::token);
     "/admin/cluster/members/{id}" => put(cluster::change);
     "/admin/cluster/leader" => post(cluster::lead);
     "/admin/cluster/hold-off" => delete(backup::end_hold_off);

@@ -293,52 +293,6 @@ pub struct NameRequest {
     pub soft_fail: bool,
 }
 
-/// A request to create a join token. All fields are optional.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(examples(json!({ "uses": 1, "ttl": 3_600_000 }))))]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct JoinTokenRequest {
-    /// The number of nodes that can join with the token, 1 to 1000. The default is 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1, maximum = 1000, default = 1))]
-    pub uses: Option<u32>,
-    /// The token's time to live in ms, 1 s to 10 years. The default is 1 h.
-    #[serde(rename = "ttl", skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1000, maximum = 315360000000_u64, default = 3600000))]
-    pub ttl_ms: Option<u64>,
-    /// The id of an existing member that the new node replaces after it has caught up with the log.
-    /// Requires `uses` to be 1. If this field is absent and a failed member has the same address as
-    /// the new node, that member is replaced.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 9007199254740991_u64))]
-    pub replaces: Option<u64>,
-    /// If true, a joining node is rejected if an existing member has its address. Cannot be
-    /// combined with `replaces`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
-    pub no_replace: bool,
-    /// If true, most errors are returned with HTTP status 200.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
-    pub soft_fail: bool,
-}
-
-/// A token that lets new nodes join the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = JoinTokenResponse))]
-#[serde(rename_all = "camelCase")]
-pub struct JoinToken {
-    /// The token (`evj1_…` or `evj2_…`), for `evermind serve --join-token-file`.
-    pub token: String,
-    /// The token's expiry time, in UTC.
-    pub expires_at: String,
-    /// The id reserved for the new node, needed for its TLS certificate. Absent if the token has
-    /// several uses, or if the cluster version is too low for reservations.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<u64>,
-}
-
 /// A request to change a member's role. The change completes asynchronously.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -13,7 +13,6 @@ pub(crate) mod quorum;
 mod select;
 pub(crate) mod status;
 mod table;
-mod token;
 pub(crate) mod views;
 mod wait;
 
@@ -59,8 +58,6 @@ enum Command {
     OkToStop(ok_to_stop::Args),
     Recover(RecoverArgs),
     EndHoldOff(crate::admin::backup::EndHoldOffArgs),
-    #[command(hide = true)]
-    Token(token::Args),
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -69,7 +66,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Some(Command::Status(args)) => status::run(&args.connection, args.json),
         Some(Command::Bootstrap(args)) => bootstrap::run(args),
         Some(Command::OkToStop(args)) => ok_to_stop::run(args),
-        Some(Command::Token(args)) => token::run(args),
         Some(Command::Members(command)) => members::run(command),
         Some(Command::EndHoldOff(args)) => crate::admin::backup::end_hold_off(args),
         Some(Command::Recover(args)) => crate::admin::backup::recover(args),

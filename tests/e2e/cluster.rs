@@ -7,7 +7,6 @@ mod bootstrap;
 pub(crate) mod certificates;
 mod crash;
 mod damaged_snapshot;
-mod deprecated_flags;
 mod failover;
 mod followers;
 mod init;

@@ -8,8 +8,8 @@ use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX};
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_protocol::{
-    AuditEvent, BackupStatus, Bootstrapped, ClusterIdentity, ClusterInfo, JoinTokenRequest,
-    MemberInfo, MemberRequest, NodeRole, PendingName, WantedRole,
+    AuditEvent, BackupStatus, Bootstrapped, ClusterIdentity, ClusterInfo, MemberInfo,
+    MemberRequest, NodeRole, PendingName, WantedRole,
 };
 use evermind_raft::api::{self as raft, ClusterStatus};
 use serde::{Deserialize, Deserializer};
@@ -19,29 +19,12 @@ use super::decode::in_range;
 use super::problem::Problem;
 use super::query::parameter;
 
-const USES_MAX: u32 = 1000;
-/// The default time to live of a join token: 1 h.
-const TTL_MS_DEFAULT: u64 = 3_600_000;
-/// The maximum lifetime of a join token: 10 years, for tokens that are built into machine images.
-const TTL_MS_MAX: u64 = 315_360_000_000;
 /// The largest node id that a request may contain.
 const NODE_MAX: u64 = (1 << 53) - 1;
 
 /// Fails unless the node id in the field `name` is absent or 1 to 2^53 - 1.
 pub(crate) fn check_node(name: &str, node: Option<NodeId>) -> Result<(), Problem> {
     in_range(name, node.unwrap_or(1), 1..=NODE_MAX).map(drop)
-}
-
-/// Validates a request for a join token. Returns the number of uses, and the time to live in ms.
-pub(crate) fn join_token_terms(request: &JoinTokenRequest) -> Result<(u32, u64), Problem> {
-    let uses = in_range("uses", request.uses.unwrap_or(1), 1..=USES_MAX)?;
-    check_node("replaces", request.replaces)?;
-    if request.replaces.is_some() && (request.no_replace || uses > 1) {
-        let detail = "if `replaces` is set, `uses` must be 1 and `noReplace` must be false";
-        return Err(Problem::invalid(detail));
-    }
-    let ttl_ms = request.ttl_ms.unwrap_or(TTL_MS_DEFAULT);
-    Ok((uses, in_range("ttl", ttl_ms, 1000..=TTL_MS_MAX)?))
 }
 
 /// Validates a request to change a member. Returns the target role.

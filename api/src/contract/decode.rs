@@ -288,9 +288,16 @@ impl<'de> Deserializer<'de> for Value<'de> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use evermind_protocol::JoinTokenRequest;
-
     use super::*;
+
+    #[derive(Debug, Default, PartialEq, serde::Deserialize)]
+    #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+    struct Example {
+        uses: Option<u32>,
+        ttl: Option<u64>,
+        no_replace: bool,
+        soft_fail: bool,
+    }
 
     #[test]
     fn an_error_names_the_field_and_never_quotes_its_value() {
@@ -305,7 +312,7 @@ mod tests {
             (r#"{"use":1}"#, "use is not a field"),
             ("[1,1000]", "the body must be one JSON object"),
         ] {
-            let problem = body::<JoinTokenRequest>(text.as_bytes()).unwrap_err();
+            let problem = body::<Example>(text.as_bytes()).unwrap_err();
             let detail = problem.detail();
             assert!(
                 detail.starts_with(expected) && !detail.contains("SECRET"),
@@ -313,6 +320,6 @@ mod tests {
             );
         }
         let unset = br#"{"uses":null,"noReplace":null,"softFail":null}"#;
-        assert_eq!(body::<JoinTokenRequest>(unset).unwrap().uses, None);
+        assert_eq!(body::<Example>(unset).unwrap(), Example::default());
     }
 }

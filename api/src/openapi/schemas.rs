@@ -114,8 +114,6 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::Bootstrapped>(),
         of::<protocol::FirstKeyRequest>(),
         of::<protocol::NameRequest>(),
-        of::<protocol::JoinTokenRequest>(),
-        of::<protocol::JoinToken>(),
         of::<protocol::MemberRequest>(),
         of::<protocol::LeaderRequest>(),
         of::<protocol::ProblemBody>(),

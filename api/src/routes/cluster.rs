@@ -6,26 +6,20 @@ mod checks;
 pub(crate) mod names;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Action, ChangeMember};
 use evermind_lock::member::Role;
-use evermind_lock::outcome::{MemberRefusal, Refusal};
-use evermind_protocol::{JoinToken, JoinTokenRequest, LeaderRequest, MemberRequest};
-use evermind_raft::peer::Replaces;
+use evermind_protocol::{LeaderRequest, MemberRequest};
 use http::{Request, Response};
 
 use self::checks::{check_all_respond, check_majority_without, deserts};
 use super::audit;
 use super::audit::{Actor, Record, Sender};
 use crate::backend::Backend;
-use crate::contract::cluster::{
-    UpgradeQuery, check_node, cluster_info, join_token_terms, member_role, wanted_role,
-};
-use crate::contract::dates;
+use crate::contract::cluster::{UpgradeQuery, check_node, cluster_info, member_role, wanted_role};
 use crate::contract::decode;
 use crate::contract::encode::json;
 use crate::contract::problem::Problem;
@@ -50,56 +44,6 @@ pub(crate) async fn show<B: Backend>(
     let status = state.backend.status().cluster;
     let backups = state.gauges.backups();
     json(&cluster_info(&status, state.events.cluster_id, backups))
-}
-
-/// Create a join token
-///
-/// A new node needs a join token to join the cluster. The cluster does not store the token. A
-/// single-use token also reserves the next node id.
-#[cfg_attr(test, utoipa::path(
-    post, path = "/admin/cluster/tokens", operation_id = "createJoinToken",
-    request_body(content = ref("#/components/schemas/JoinTokenRequest")),
-    responses((status = 200, description = "The token",
-        body = ref("#/components/schemas/JoinTokenResponse"))),
-    extensions(("x-errors" = json!("MemberNotFound ClusterConflict"))),
-))]
-pub(crate) async fn token<B: Backend>(
-    operator: Operator,
-    sender: Sender,
-    State(state): State<Arc<AppState<B>>>,
-    request: Request<Body>,
-) -> Result<Response<Body>, Problem> {
-    let bytes = body::take(request, state.limits.body_timeout).await?;
-    let wanted: JoinTokenRequest = decode::body(&bytes)?;
-    let soften = |problem: Problem| problem.soften(wanted.soft_fail);
-    let (uses, ttl_ms) = join_token_terms(&wanted).map_err(soften)?;
-    let ttl = Duration::from_millis(ttl_ms);
-    let record = Record::of(sender, Actor::AdminToken(operator.0), "create-join-token")
-        .with("uses", &uses)
-        .with("ttl_ms", &ttl_ms)
-        .with_any("replaces", wanted.replaces)
-        .with_any("no_replace", wanted.no_replace.then_some(true));
-    let create = move |state: Arc<AppState<B>>| async move {
-        let members = state.backend.status().cluster.members;
-        let is_member = |node| members.iter().any(|member| member.id == node);
-        let replaces = match wanted.replaces {
-            Some(old) if is_member(old) => Replaces::Node(old),
-            Some(old) => return Err(Refusal::Member(MemberRefusal::Unknown(old)).into()),
-            None if wanted.no_replace => Replaces::Nobody,
-            None => Replaces::ByAddress,
-        };
-        let created = state.backend.join_token(uses, ttl, replaces).await;
-        let created = created.map_err(Problem::from)?;
-        let node = created.node.map(|node| format!("node {node}"));
-        Ok((created, node))
-    };
-    let created = record.around(&state, create).await;
-    let created = created.map_err(soften)?;
-    Ok(json(&JoinToken {
-        token: created.token,
-        expires_at: dates::format(created.expires_ms).unwrap_or_default(),
-        node: created.node,
-    }))
 }
 
 /// Change the role of a member

@@ -193,7 +193,6 @@ async fn successful_responses_have_every_documented_property() {
             r#"{"name":"a"}"#,
             "CreateLicenceResponse",
         ),
-        ("POST /admin/cluster/tokens", "{}", "JoinTokenResponse"),
         ("GET /admin/cluster", "", "ClusterStatus"),
         ("GET /admin/licences", "", "LicencesPage"),
         ("GET /admin/licences/lic_1", "", "Licence"),
@@ -245,7 +244,6 @@ async fn bounds_are_where_they_are_documented() {
             "CreateLicenceRequest",
             json!({"name": "n"}),
         ),
-        ("/admin/cluster/tokens", "JoinTokenRequest", json!({})),
         ("/admin/cluster/leader", "LeaderRequest", json!({})),
     ] {
         let schema = &VALUE["components"]["schemas"][name];

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use evermind_protocol::{
-    AuditPage, Bootstrapped, ClusterIdentity, ClusterInfo, FirstKeyRequest, JoinToken,
-    JoinTokenRequest, LeaderRequest, MemberRequest, NameRequest,
+    AuditPage, Bootstrapped, ClusterIdentity, ClusterInfo, FirstKeyRequest, LeaderRequest,
+    MemberRequest, NameRequest,
 };
 use http::Method;
 
@@ -103,17 +103,6 @@ impl Client {
         let after = after.unwrap_or_default();
         self.read(format!("/admin/audit?limit={limit}{after}"))
             .await
-    }
-
-    /// Creates a token that lets new nodes join the cluster. Fails if the admin token is rejected
-    /// or the request is invalid. Servers of version 0.1.0 reject a request that sets the field
-    /// `replaces` or `no_replace`.
-    pub async fn create_join_token(
-        &self,
-        request: &JoinTokenRequest,
-    ) -> Result<Response<JoinToken>, Error> {
-        let call = Call::new(Method::POST, "/admin/cluster/tokens").json(request);
-        parse(self.send(call, None).await?)
     }
 
     /// Requests a new role for a cluster member. Returns before the membership change is complete.

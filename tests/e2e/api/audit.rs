@@ -80,19 +80,11 @@ fn the_audit_log_names_the_operator_and_survives_the_node() {
 }
 
 #[test]
-fn a_node_joins_under_the_id_that_its_token_has_kept_and_is_listed() {
-    let cluster = TestCluster::start_deprecated(&[]);
-    let leader = cluster.leader();
-    // Reserves an id for a node that never joins.
-    let unused = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({}));
-    assert_eq!(unused.json()["node"], 4, "{unused}");
-    cluster.join_with_token(4, leader);
-    let expected = [
-        json!(["admin", "create-join-token", "done node 4"]),
-        json!(["admin", "create-join-token", "done node 5"]),
-        json!(["join-token", "join", "done node 5"]),
-    ];
+fn a_join_is_listed_with_the_id_of_the_node() {
+    let cluster = TestCluster::start();
+    cluster.join(4, cluster.leader());
+    let expected = json!(["admitted-name", "join", "done node 4"]);
     until("the event has its outcome", SOON, || {
-        (events(&cluster) == expected).then_some(())
+        (events(&cluster).last() == Some(&expected)).then_some(())
     });
 }

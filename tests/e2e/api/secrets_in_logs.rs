@@ -18,7 +18,6 @@ fn the_most_verbose_log_has_no_secret() {
         .text("id");
     let (uuid, idempotency_key) = ("the-holder-uuid", "the-idempotency-key");
     let acquire = json!({ "key": "k", "uuid": uuid, "session": session });
-    let join = cluster.admin(node, "POST", "/admin/cluster/tokens", &json!({}));
     let statuses = [
         client.post_once("/lock/acquire", idempotency_key, &acquire),
         client.release("k", uuid),
@@ -36,18 +35,16 @@ fn the_most_verbose_log_has_no_secret() {
     cluster.client(node).settle();
 
     let logs = NODES.map(|id| cluster.node(id).log_text()).concat();
-    let join_token = join.text("token");
     let secrets = [
         &cluster.admin_token,
         &cluster.api_key,
         &licence.key,
         &api_key,
-        &join_token,
         &session["evs_".len()..],
         uuid,
         idempotency_key,
     ];
     let leaks = secrets.map(|secret| logs.lines().find(|line| line.contains(secret)));
-    assert_eq!(leaks, [None; 8]);
+    assert_eq!(leaks, [None; 7]);
     assert!(logs.contains("/v1/sessions/{name}"), "no access log");
 }

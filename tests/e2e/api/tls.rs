@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use evermind_client::{AcquireRequest, Client};
 use nix::sys::signal::Signal;
-use serde_json::json;
 
 use crate::cluster::certificates::{issue, own_ca};
-use crate::harness::cluster::NODES;
+use crate::harness::cluster::{NODES, SPARES};
 use crate::harness::command::run;
 use crate::harness::history::History;
 use crate::harness::http::Connection;
@@ -29,7 +28,7 @@ fn make_certificates(cluster: &TestCluster, name: &str) -> PathBuf {
     fs::create_dir(&dir).unwrap();
     let ca = own_ca(name);
     fs::write(dir.join("ca.crt"), ca.pem()).unwrap();
-    for id in NODES {
+    for id in NODES.into_iter().chain(SPARES) {
         issue(
             cluster,
             &ca,
@@ -37,19 +36,6 @@ fn make_certificates(cluster: &TestCluster, name: &str) -> PathBuf {
             &cluster.name(id),
         );
     }
-    dir
-}
-
-/// Runs the deprecated `evermind tls init` or `evermind tls sign` in a directory of the cluster.
-fn with_node_ids(cluster: &TestCluster, word: &str, dir: &str, nodes: &[u64]) -> PathBuf {
-    let dir = cluster.dir().join(dir);
-    let mut command = evermind();
-    command.args(["tls", word, "--dir"]).arg(&dir);
-    for id in nodes {
-        command.args(["--node", &format!("{id}=127.0.0.1")]);
-    }
-    let made = run(command, SOON);
-    assert!(made.status.success(), "{made:?}");
     dir
 }
 
@@ -139,12 +125,12 @@ fn clients_fail_over_with_tls_and_refuse_another_ca() {
 
 #[test]
 fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
-    let cluster = TestCluster::prepare_deprecated(&[]);
-    let tls = with_node_ids(&cluster, "init", "live", &NODES);
+    let cluster = TestCluster::prepare();
+    let tls = make_certificates(&cluster, "live");
     for id in NODES {
         cluster.node(id).start_as(with_tls(&cluster, id, false));
     }
-    cluster.await_ready();
+    cluster.bootstrap();
     let ca = fs::read(tls.join("ca.crt")).unwrap();
     let urls = cluster.urls().replace("http://", "https://");
     let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
@@ -154,26 +140,10 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     let grant = runtime.block_on(client.acquire(&request)).unwrap();
     assert!(grant.value.fencing_token > 0);
 
-    // Two nodes share a token, and the one with the certificate for the later id starts first.
-    with_node_ids(&cluster, "sign", "live", &[4, 5]);
-    let leader = cluster.leader();
-    let token = cluster.admin(leader, "POST", "/admin/cluster/tokens", &json!({"uses": 2}));
-    let (member, token) = (
-        cluster.peer_address(leader).to_string(),
-        token.text("token"),
-    );
-    let join = |id| {
-        let command = with_tls(&cluster, id, false);
-        cluster.node(id).start_joining_as(command, &member, &token);
-    };
-    join(5);
-    assert!(cluster.log_says(5, "tls sign --node 4=", SOON));
-    assert_eq!(cluster.members(leader).len(), 3);
-    join(4);
-    cluster.await_voters(leader, 5);
-    for id in [4, 5] {
-        assert_eq!(cluster.status(id).unwrap()["id"], id);
-    }
+    cluster.admit("voter", 4, 1);
+    cluster.node(4).start_as(with_tls(&cluster, 4, false));
+    cluster.await_voters(1, 4);
+    assert_eq!(cluster.status(4).unwrap()["id"], 4);
 }
 
 #[test]

@@ -132,10 +132,9 @@ pub(crate) fn issue(
     file: &str,
     name: &str,
 ) {
-    let (params, key) = (
-        CertificateParams::new([name.to_owned()]),
-        KeyPair::generate().unwrap(),
-    );
+    // Clients reach the nodes that share a host at 127.0.0.1.
+    let params = CertificateParams::new([name, "127.0.0.1"].map(str::to_owned));
+    let key = KeyPair::generate().unwrap();
     let certificate = params.unwrap().signed_by(&key, ca).unwrap();
     for (end, pem) in [("crt", certificate.pem()), ("key", key.serialize_pem())] {
         fs::write(cluster.dir().join(format!("{file}.{end}")), pem).unwrap();

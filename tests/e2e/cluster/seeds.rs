@@ -1,6 +1,5 @@
 //! Nodes that find their cluster through their seeds, or must stay out of it.
 
-use std::ffi::OsString;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use serde_json::json;
 use super::bootstrap::{operate, succeeds};
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
-use crate::harness::process::{NodeProcess, evermind};
+use crate::harness::process::evermind;
 use crate::harness::until::until;
 
 const SOON: Duration = Duration::from_mins(1);
@@ -166,74 +165,43 @@ fn an_old_node_stops_for_good_after_a_recovery_and_joins_once_it_is_empty() {
     assert_eq!(cluster.client(2).waiting("k"), Some(0));
 }
 
+/// Two empty disks are a majority. They would grant the lock again.
 #[test]
-fn a_node_with_the_old_flags_needs_the_right_address_and_later_no_token() {
-    let cluster = TestCluster::prepare_deprecated(&[]);
-    let first = cluster.peer_address(1).to_string();
-    cluster
-        .node(1)
-        .start_with("--initial-cluster", &format!("1={first}"));
-    cluster.await_ready();
-    let token = cluster.admin(1, "POST", "/admin/cluster/tokens", &json!({}));
-    let token_file = cluster.dir().join("join-token");
-    fs::write(&token_file, token.text("token")).unwrap();
-    // Starts a node without the flags of an initial member.
-    let start = |id: u64, peer: &str, more: &[(&str, &str)]| {
-        let dir = cluster.dir();
-        let mut arguments = vec!["serve".into()];
-        for (flag, value) in [
-            ("--data-dir", cluster.node(id).data_dir.clone().into()),
-            ("--listen", cluster.node(id).http.to_string().into()),
-            ("--peer-listen", peer.into()),
-            ("--cluster-secret-file", dir.join("cluster-secret").into()),
-        ] {
-            arguments.extend::<[OsString; 2]>([flag.into(), value]);
-        }
-        arguments.extend(more.iter().flat_map(|(a, b)| [a.into(), b.into()]));
-        let own = cluster.node(id);
-        let node = NodeProcess::new(
-            id,
-            own.http,
-            own.data_dir.clone(),
-            own.log.clone(),
-            arguments,
-        );
-        node.start();
-        node
-    };
-    let second = cluster.peer_address(2).to_string();
-    let join = [
-        ("--join", first.as_str()),
-        ("--join-token-file", token_file.to_str().unwrap()),
-    ];
-    let wrong = start(
-        2,
-        &second,
-        &[join[0], join[1], ("--advertise-peer", "127.0.0.1:1")],
+fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down() {
+    let cluster = TestCluster::start_named();
+    let line = format!(
+        "cluster bootstrap --new-cluster={} --timeout 3s",
+        cluster.id(1)
     );
-    assert!(cluster.log_says(2, "cannot reach this node at", SOON));
-    assert_eq!(cluster.members(1).len(), 1);
-    wrong.kill();
-    let joined = start(2, &second, &join);
-    await_members(&cluster, 2, 2);
+    cluster.kill_all();
+    for machine in [1, 2] {
+        wipe(&cluster, machine);
+        cluster.node(machine).start();
+    }
+    let refused = operate(&cluster, &line);
+    refused.failed(69, &cluster.name(3));
+    for machine in [1, 2] {
+        assert!(!cluster.node(machine).data_dir.join("member").exists());
+    }
+}
 
-    // Both nodes move, and the token is deleted. Only --join has a new address.
-    joined.kill();
-    cluster.kill(1);
-    fs::remove_file(&token_file).unwrap();
-    let [first, second] = [3, 4].map(|id| cluster.peer_address(id).to_string());
-    let listed = format!("1={first}");
-    let one = start(
-        1,
-        &first,
-        &[("--node-id", "1"), ("--initial-cluster", &listed)],
-    );
-    let two = start(2, &second, &[("--join", &first), join[1]]);
-    until("node 2 has a leader", SOON, || {
-        cluster.status(2)?["leader"].as_u64()
-    });
-    one.kill();
-    two.kill();
+#[test]
+fn a_node_joins_after_the_log_was_purged() {
+    let cluster = TestCluster::start_with(&["--log-bytes-kept", "4096", "--log-entries-kept", "1"]);
+    let leader = cluster.leader();
+    for number in 0..50 {
+        cluster
+            .client(leader)
+            .take(&format!("k{number}"), "u", 600_000);
+    }
+    until("a snapshot replaces the log", SOON, || {
+        let snapshots = cluster.node(leader).data_dir.join("snapshot");
+        snapshots.read_dir().unwrap().next()
+    })
+    .unwrap();
+    cluster.join(4, leader);
+    cluster.await_voters(leader, 4);
+    assert_eq!(cluster.client(4).waiting("k0"), Some(0));
 }
 
 #[test]

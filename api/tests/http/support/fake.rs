@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{LastEntry, SharedHistory};
-use evermind_api::{Backend, Clock, Condition, Events, NewJoinToken, NodeStatus, PendingAcquire};
+use evermind_api::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
 };
@@ -20,7 +20,6 @@ use evermind_lock::table::{EntryContext, LockTable};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{ClusterStatus, Consistency, MemberStatus, NodeError, Role, WantedRole};
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
-use evermind_raft::peer::Replaces;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
 
@@ -337,20 +336,6 @@ impl Backend for Fake {
 
     fn is(&self, condition: Condition) -> bool {
         condition != Condition::SheddingKeepAlives && self.check_available().is_ok()
-    }
-
-    async fn join_token(
-        &self,
-        _: u32,
-        _: Duration,
-        _: Replaces,
-    ) -> Result<NewJoinToken, NodeError> {
-        self.check_available()?;
-        Ok(NewJoinToken {
-            token: "evj1_00".into(),
-            expires_ms: 86_400_000,
-            node: Some(4),
-        })
     }
 
     async fn hand_over(&self, _: Option<NodeId>) -> Result<(), NodeError> {

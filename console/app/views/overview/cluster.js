@@ -43,23 +43,9 @@ function role({ id, voter, wanted, silenceMs }, { leader }) {
   return html`<${Badge}>${voter ? 'Follower' : 'Learner'}<//>`;
 }
 
-/** @param {{ onClose: () => void }} props */
-function JoinToken({ onClose }) {
-  const [token, setToken] = useState('');
-  const [isAsking, setAsking] = useState(true);
-  const create = async () => setToken((await call('POST', '/admin/cluster/tokens', {})).token);
-  return isAsking
-    ? html`<${FormDialog} key="ask" title="Create a join token" submit="Create token" onSubmit=${create} onClose=${() => (token ? setAsking(false) : onClose())}>
-        <p>The token admits one new node to the cluster.</p>
-      <//>`
-    : html`<${FormDialog} key="show" title="Join token" onClose=${onClose}>
-        <p>Start the new node with this token. It is shown only once.</p><pre>${token}</pre>
-      <//>`;
-}
-
 /** @param {{ cluster?: Cluster, isOperator: boolean }} props */
 export function Members({ cluster, isOperator }) {
-  const [dialog, setDialog] = useState(/** @type {Member | 'token' | undefined} */ (undefined));
+  const [dialog, setDialog] = useState(/** @type {Member | undefined} */ (undefined));
   const close = () => setDialog(undefined);
   const lead = async (/** @type {Member} */ member) => {
     await call('POST', '/admin/cluster/leader', { node: member.id });
@@ -85,13 +71,10 @@ export function Members({ cluster, isOperator }) {
     cluster.role !== 'leader' && `reported by node ${cluster.id}; only the leader reports lag and contact`,
     cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
   ].filter(Boolean).join(' · ');
-  const actions = isOperator && html`<button class="small" onClick=${() => setDialog('token')}>Create a join token</button>`;
-  return html`<${Card} title="Members" note=${note} actions=${actions} flush>
+  return html`<${Card} title="Members" note=${note} flush>
     <${Table} label="Members" columns=${columns} rows=${cluster?.members} rowKey=${(/** @type {Member} */ member) => member.id} />
-    ${dialog === 'token'
-      ? html`<${JoinToken} onClose=${close} />`
-      : dialog && html`<${FormDialog} title="Transfer the leadership" submit="Make leader" onSubmit=${() => lead(dialog)} onClose=${close}>
-          <p><strong>${nameOf(dialog)}</strong> becomes the leader. Requests pause briefly, and no lock is lost.</p>
-        <//>`}
+    ${dialog && html`<${FormDialog} title="Transfer the leadership" submit="Make leader" onSubmit=${() => lead(dialog)} onClose=${close}>
+      <p><strong>${nameOf(dialog)}</strong> becomes the leader. Requests pause briefly, and no lock is lost.</p>
+    <//>`}
   <//>`;
 }

@@ -36,12 +36,18 @@ impl TestCluster {
         if node.data_dir.exists() {
             node.wipe();
         }
+        self.admit(role, id, through);
+        node.start();
+        until("the node has joined", SETTLED_WITHIN, || self.status(id));
+    }
+
+    /// Admits the name of node `id` as a `voter` or a `learner`, via the member `through`.
+    #[track_caller]
+    pub fn admit(&self, role: &str, id: u64, through: u64) {
         let path = format!("/admin/cluster/names/{}", self.name(id));
         let admit = Request::json_by("PUT", path, &json!({ "role": role }));
         let answer = self.client(through).send(&admit.bearer(&self.admin_token));
         assert_eq!(answer.status, 204, "{answer}");
-        node.start();
-        until("the node has joined", SETTLED_WITHIN, || self.status(id));
     }
 
     /// Requests a new role for the member with id `node`, via the member `through`.

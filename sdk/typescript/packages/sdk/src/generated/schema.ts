@@ -1132,27 +1132,6 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/cluster/tokens": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Create a join token
-         * @description A new node needs a join token to join the cluster. The cluster does not store the token. A
-         *     single-use token also reserves the next node id.
-         */
-        post: operations["createJoinToken"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
     "/admin/cluster/members/{id}": {
         parameters: {
             query?: never;
@@ -2141,58 +2120,6 @@ export interface components {
              * @description The time at which the `lockDelay` after an expired lease ended.
              */
             delayEndedMs?: number;
-        };
-        /**
-         * @description A request to create a join token. All fields are optional.
-         * @example {
-         *       "ttl": 3600000,
-         *       "uses": 1
-         *     }
-         */
-        JoinTokenRequest: {
-            /**
-             * Format: int32
-             * @description The number of nodes that can join with the token, 1 to 1000. The default is 1.
-             * @default 1
-             */
-            uses?: number | null;
-            /**
-             * Format: int64
-             * @description The token's time to live in ms, 1 s to 10 years. The default is 1 h.
-             * @default 3600000
-             */
-            ttl?: number | null;
-            /**
-             * Format: int64
-             * @description The id of an existing member that the new node replaces after it has caught up with the log.
-             *     Requires `uses` to be 1. If this field is absent and a failed member has the same address as
-             *     the new node, that member is replaced.
-             */
-            replaces?: number | null;
-            /**
-             * @description If true, a joining node is rejected if an existing member has its address. Cannot be
-             *     combined with `replaces`.
-             * @default false
-             */
-            noReplace?: boolean | null;
-            /**
-             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
-             * @default false
-             */
-            softFail?: boolean | null;
-        };
-        /** @description A token that lets new nodes join the cluster. */
-        JoinTokenResponse: {
-            /** @description The token (`evj1_…` or `evj2_…`), for `evermind serve --join-token-file`. */
-            token: string;
-            /** @description The token's expiry time, in UTC. */
-            expiresAt: string;
-            /**
-             * Format: int64
-             * @description The id reserved for the new node, needed for its TLS certificate. Absent if the token has
-             *     several uses, or if the cluster version is too low for reservations.
-             */
-            node?: number | null;
         };
         /** @description The usage statistics of one lock. */
         KeyStatistics: {
@@ -7186,50 +7113,6 @@ export interface operations {
             429: components["responses"]["RateLimitedOrLimitReachedLogged"];
             503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    createJoinToken: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path?: never;
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["JoinTokenRequest"];
-            };
-        };
-        responses: {
-            /** @description The token; or a failure, if `softFail` is set */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["JoinTokenResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            400: components["responses"]["InvalidRequestSoft"];
-            401: components["responses"]["Unauthorized"];
-            404: components["responses"]["MemberNotFoundOrNotFoundSoft"];
-            408: components["responses"]["RequestTimeout"];
-            409: components["responses"]["ClusterConflictSoft"];
-            413: components["responses"]["BodyTooLarge"];
-            415: components["responses"]["UnsupportedMediaType"];
-            421: components["responses"]["WrongCluster"];
-            429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoft"];
         };
     };
     changeMember: {
