@@ -18,13 +18,13 @@ mod tls {
     pub mod loaded;
 }
 
-/// The files of node 7 of the cluster `prod`, in DER: certificate, private key, CA certificate.
+/// The files of the node `a.example`, in DER: certificate, private key, CA certificate.
 static VALID: LazyLock<[Vec<u8>; 3]> = LazyLock::new(|| {
     let key = || KeyPair::generate().expect("randomness");
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(authority, key()).expect("an authority");
-    let node = CertificateParams::new(["n7.prod.evermind".to_owned()]).expect("a name");
+    let node = CertificateParams::new(["a.example".to_owned()]).expect("a name");
     let key = key();
     let node = node.signed_by(&key, &authority).expect("a certificate");
     let authority = authority.as_ref().der().to_vec();
@@ -62,6 +62,6 @@ pub fn run(input: &[u8]) {
     }
     // The CA did not sign anything else.
     if let Ok(loaded) = loaded {
-        assert!(loaded.chain.leaf().nodes().eq([(7, "prod")]));
+        assert_eq!(loaded.chain.leaf().names, ["a.example"]);
     }
 }

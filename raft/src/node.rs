@@ -42,9 +42,7 @@ use tokio::time::timeout;
 
 pub use self::handle::metrics::NodeMetrics;
 pub use self::handle::remembered::Remembered;
-pub use self::lifecycle::config::{
-    Environment, JoinConfig, LogKept, NodeConfig, StartError, Timing,
-};
+pub use self::lifecycle::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 pub use self::lifecycle::identity::SeedClient;
 pub use self::membership::enrolment::error::BootstrapError;
 pub use self::membership::enrolment::waiting::{BootstrapRequest, Waiting};
@@ -67,7 +65,7 @@ use self::state::NodeState;
 use self::writes::keep_alives::KeepAlives;
 use self::writes::write_limits::{WriteLimits, forcing_tenant};
 use crate::api::{Consistency, NodeError};
-use crate::peer::{JoinToken, PeerClient, Replaces};
+use crate::peer::PeerClient;
 
 const DETACH_MAX: Duration = Duration::from_secs(1);
 
@@ -239,32 +237,6 @@ impl Node {
             Consistency::Linearizable => self.inner.read_barrier.wait().await,
             Consistency::Stale => Ok(()),
         }
-    }
-
-    /// Reserves the next node id for a join token, so that the node's certificate can be issued
-    /// before it starts. Returns `None` if the cluster version is too low for reservations.
-    ///
-    /// # Errors
-    /// See [`decide`](Self::decide).
-    pub async fn reserve_id(&self, token: &JoinToken) -> Result<Option<NodeId>, NodeError> {
-        let reserve = Action::ReserveNode { token: token.id() };
-        match self.decide(reserve).await {
-            Ok(decision) => match decision.outcome {
-                Outcome::NodeReserved(node) => Ok(Some(node)),
-                _ => Ok(None),
-            },
-            Err(NodeError::NotUpgraded) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Creates a join token that lets `uses` nodes join within `ttl`; `replaces` selects the member
-    /// that they may replace. Also returns the token's expiry, in ms since 1970.
-    pub fn join_token(&self, uses: u32, ttl: Duration, replaces: Replaces) -> (JoinToken, u64) {
-        let endpoint = self.inner.peers.endpoint();
-        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        let expires_ms = self.wall_ms().saturating_add(ttl_ms);
-        (endpoint.join_token(uses, expires_ms, replaces), expires_ms)
     }
 
     /// Returns `true` if this node can serve clients: it has a leader, has applied everything that

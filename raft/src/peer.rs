@@ -39,10 +39,9 @@ mod task;
 mod transport;
 
 pub use auth::admission::{Admission, PeerRejection};
+pub use auth::certificate::CertificateNames;
 pub(crate) use auth::certificate::host_of;
-pub use auth::certificate::{CertificateNames, KnownAs};
 pub use auth::identity::{Contact, Identity, Secret};
-pub use auth::join_token::{JoinTerms, JoinToken, NotAToken, Replaces};
 pub use endpoint::address::AddressBook;
 pub(crate) use endpoint::commit_notices::CommitNotices;
 pub use endpoint::config::PeerConfig;
@@ -51,7 +50,7 @@ pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
 pub use enrolment::messages::{EnrolReply, EnrolRequest, Succession, Survey, SurveyedMember};
 pub(crate) use enrolment::survey::{SurveyError, Surveyed, survey, survey_all};
-pub(crate) use enrolment::{answers_at, ask, serve_questions};
+pub(crate) use enrolment::{ask, serve_questions};
 pub use handler::{
     AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
 };

@@ -1,7 +1,6 @@
 //! The validated configuration of a node. Nothing is opened before it is complete.
 
 pub(crate) mod check;
-mod initial_cluster;
 mod listen_address;
 mod local_node;
 mod place;
@@ -71,13 +70,8 @@ pub(crate) struct ServeConfig {
 
 impl ServeConfig {
     pub(crate) fn new(mut settings: Settings) -> Result<Self, Failure> {
-        let [
-            cluster_secret,
-            bootstrap_key,
-            admin_token,
-            join_token,
-            metrics_token,
-        ] = settings.read_secrets()?;
+        let [cluster_secret, bootstrap_key, admin_token, metrics_token] =
+            settings.read_secrets()?;
         let data_dir = settings
             .data_dir
             .take()
@@ -86,7 +80,7 @@ impl ServeConfig {
         let tls = tls_source(&settings)?;
         let insecure_http = settings.insecure_http.unwrap_or_default();
         let insecure_peers = settings.insecure_peers.unwrap_or_default();
-        let place = Place::new(&settings, join_token.as_deref())?;
+        let place = Place::new(&settings)?;
         let ip = default_ip(&settings)?;
         let listen = ListenAddress::new("--listen", settings.listen, (ip, HTTP_PORT))?;
         let peer_listen =
@@ -159,17 +153,13 @@ impl ServeConfig {
         peer: &str,
         parse_url: ParseUrl,
     ) -> Result<String, Failure> {
-        match &self.advertise_http {
-            Some(url) => advertised_url(url, parse_url),
-            // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess, and
-            // the certificate of a node with seeds covers it.
-            None if listen.ip().is_unspecified() || self.place.is_seeded() => {
-                let host = peer.rsplit_once(':');
-                let host = host.map_or("", |(host, _)| host);
-                Ok(format!("{}://{host}:{}", self.scheme(), listen.port()))
-            }
-            None => Ok(format!("{}://{listen}", self.scheme())),
+        if let Some(url) = &self.advertise_http {
+            return advertised_url(url, parse_url);
         }
+        // Clients cannot connect to 0.0.0.0. The advertised peer host is the best guess, and the
+        // certificate covers it.
+        let host = peer.rsplit_once(':').map_or("", |(host, _)| host);
+        Ok(format!("{}://{host}:{}", self.scheme(), listen.port()))
     }
 }
 

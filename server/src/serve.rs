@@ -39,8 +39,8 @@ use crate::{disk_space, listener, logging, older_copy, open_files, shutdown};
     after_help = "Every setting can also be set by an environment variable (EVERMIND_DATA_DIR for --data-dir;\n\
     EVERMIND_LOG also sets --log-level) or in the TOML file given with --config (data-dir = \"…\").\n\
     Flags override variables, and variables override the file. An unknown variable that starts\n\
-    with EVERMIND_ is an error. A node with the deprecated flags, or with a loopback address as its\n\
-    name, listens only on loopback by default.\n\n\
+    with EVERMIND_ is an error. A node with a loopback address as its name listens only on loopback\n\
+    by default.\n\n\
     SIGHUP reloads the log level, the rate limit, the admin and metrics tokens, and the TLS files.\n\n\
     To start a cluster on three machines:\n  \
     evermind init a.example b.example c.example  # writes node.toml; copy it to each machine\n  \

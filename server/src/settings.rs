@@ -22,8 +22,6 @@ use self::rate_limit::RateLimit;
 use crate::at_least::AtLeast;
 use crate::backup::Every;
 
-const DEPRECATED: &str = "Deprecated (use `evermind init` and `evermind cluster bootstrap`)";
-
 /// The settings from flags, environment variables and the configuration file. All are optional,
 /// because each layer may set only some. `ServeConfig` checks for required settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]
@@ -159,36 +157,6 @@ pub(crate) struct Settings {
     /// Log level: off, error, warn, info, debug or trace, also per module [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
-    /// Unique node id, starting at 1; never reuse an id with another data directory
-    #[arg(long, help_heading = DEPRECATED, value_name = "N")]
-    pub(crate) node_id: Option<u64>,
-    /// Initial members, identical on every node: 1=host:port,2=host:port,3=host:port
-    #[arg(long, help_heading = DEPRECATED, value_name = "ID=HOST:PORT,…")]
-    pub(crate) initial_cluster: Option<String>,
-    /// Bootstrap a new cluster; set on one initial member. Ignored once the node is initialised
-    #[arg(long, help_heading = DEPRECATED, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) found: Option<bool>,
-    /// Peer addresses of one or more members of the cluster to join; ignored once the node is
-    /// initialised
-    #[arg(long, help_heading = DEPRECATED,
-        value_name = "HOST:PORT,…",
-        value_delimiter = ',',
-        verbatim_doc_comment
-    )]
-    pub(crate) join: Option<Vec<String>>,
-    /// Token for --join, from `evermind cluster token`; prefer --join-token-file
-    #[arg(long, help_heading = DEPRECATED, value_name = "TOKEN")]
-    pub(crate) join_token: Option<String>,
-    /// File that contains the join token
-    #[arg(long, help_heading = DEPRECATED, value_name = "FILE")]
-    pub(crate) join_token_file: Option<PathBuf>,
-    /// Join as a learner, which serves clients but does not vote
-    #[arg(long, help_heading = DEPRECATED, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) learner: Option<bool>,
-    /// True if the data directory belongs to a cluster.
-    #[arg(skip)]
-    #[serde(skip)]
-    pub(crate) has_cluster: bool,
     /// True if `name` comes from the data directory, and not from the operator.
     #[arg(skip)]
     #[serde(skip)]
@@ -261,28 +229,24 @@ impl Settings {
         Ok(())
     }
 
-    /// Completes the settings from the data directory: a node with data has a name, and needs no
-    /// join token. An unusable directory is reported when the node opens it.
+    /// Completes the settings from the data directory: a node with data has a name. An unusable
+    /// directory is reported when the node opens it.
     pub(crate) fn read_data_dir(&mut self) {
         let Some(dir) = &self.data_dir else { return };
         if let Ok(Some(stored)) = DataDir::name_of(&RealDisk, dir) {
             self.is_name_stored |= self.name.is_none();
             self.name.get_or_insert_with(|| stored.to_string());
         }
-        self.has_cluster = matches!(DataDir::cluster_of(&RealDisk, dir), Ok(Some(_)));
-        if self.has_cluster {
-            (self.join_token, self.join_token_file) = (None, None);
-        }
     }
 
-    /// Reads the cluster secret, bootstrap API key, admin token, join token and metrics token.
-    pub(crate) fn read_secrets(&mut self) -> Result<[Option<String>; 5], Failure> {
+    /// Reads the cluster secret, bootstrap API key, admin token and metrics token.
+    pub(crate) fn read_secrets(&mut self) -> Result<[Option<String>; 4], Failure> {
         let read = |(name, text, file): (&str, &mut Option<String>, &mut Option<PathBuf>)| {
             // The file may appear later, so a supervisor should try again.
             secret::read(&format!("--{name}"), text.take(), file.as_deref())
                 .map_err(|failure| failure.code(OTHER))
         };
-        let mut texts = [const { None }; 5];
+        let mut texts = [const { None }; 4];
         for (text, secret) in texts.iter_mut().zip(self.secrets()) {
             *text = read(secret)?;
         }
@@ -302,7 +266,7 @@ impl Settings {
             .collect()
     }
 
-    fn secrets(&mut self) -> [(&'static str, &mut Option<String>, &mut Option<PathBuf>); 5] {
+    fn secrets(&mut self) -> [(&'static str, &mut Option<String>, &mut Option<PathBuf>); 4] {
         [
             (
                 "cluster-secret",
@@ -318,11 +282,6 @@ impl Settings {
                 "admin-token",
                 &mut self.admin_token,
                 &mut self.admin_token_file,
-            ),
-            (
-                "join-token",
-                &mut self.join_token,
-                &mut self.join_token_file,
             ),
             (
                 "metrics-token",

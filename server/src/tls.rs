@@ -2,10 +2,9 @@
 //!
 //! Each node has one certificate for both clients and peers. The node issues it from the CA key in
 //! its settings, or reads it from files. TLS verifies the chain of a peer. The peer handshake then
-//! checks that the certificate covers the peer's name, or has its id as `n3.<cluster>.evermind`.
+//! checks that the certificate covers the peer's name.
 
 mod any_name;
-mod authority;
 mod certificate;
 mod chain;
 mod connections;
@@ -20,7 +19,6 @@ mod source;
 mod tests;
 
 pub use self::any_name::local_config;
-pub use self::authority::{Authority, FILES};
 pub use self::certificate::Certificate;
 pub use self::chain::{Chain, certificates};
 pub(crate) use self::credentials::Credentials;

@@ -86,29 +86,18 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens or creates the data directory, and durably increments its start count. `node` is the
-    /// configured node id, if any. `new_disk` is a random id for a new directory, and `start` a
-    /// random id for this start. Blocks. Fails on an I/O error, or if the directory belongs to
-    /// another node, is damaged or incomplete, needs a newer binary, or is being restored.
+    /// Opens or creates the data directory, and durably increments its start count. `new_disk` is a
+    /// random id for a new directory, and `start` a random id for this start. Blocks. Fails on an
+    /// I/O error, or if the directory is damaged or incomplete, needs a newer binary, or is being
+    /// restored.
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
-        node: Option<NodeId>,
         new_disk: u128,
         start: u128,
         lock: Option<DirLock>,
     ) -> Result<Self, DataDirError> {
         let mut node_file = if let Some(node_file) = NodeFile::read(disk, path)? {
-            if let Some(wanted) = node
-                && wanted != node_file.node
-                && node_file.enrolment != Enrolment::None
-            {
-                return Err(DataDirError::OtherNode {
-                    path: path.into(),
-                    found: node_file.node,
-                    wanted,
-                });
-            }
             // The node file was created after these directories, so a missing one was lost.
             for dir in REQUIRED_DIRS.map(|name| path.join(name)) {
                 if !disk.exists(&dir).map_err(io_error(&dir))? {

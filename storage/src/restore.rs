@@ -127,7 +127,7 @@ pub async fn read(path: &Path, scratch: &Path) -> Result<OldState, RestoreError>
     let no_data = || RestoreError::NoData { path: path.into() };
     // Not `DataDir::open`: that creates what is missing.
     let cluster = DataDir::cluster_of(&*disk, path)?.ok_or_else(no_data)?;
-    let dir = DataDir::open(&*disk, path, None, 0, 0, None)?;
+    let dir = DataDir::open(&*disk, path, 0, 0, None)?;
     let executor = Arc::new(ThreadExecutor);
     let options = LogOptions::default();
     let mut log = LogStore::open(&dir.log(), Arc::clone(&disk), executor.clone(), options)?;

@@ -173,11 +173,6 @@ impl Cluster {
         Ok(node)
     }
 
-    pub(crate) fn id_for_token(&self, token: u64) -> NodeId {
-        let reserved = self.reserved.iter().find(|(_, of)| **of == token);
-        reserved.map_or_else(|| self.following_id(), |(node, _)| *node)
-    }
-
     fn take_reserved(&mut self, token: u64) -> Option<NodeId> {
         let mut reserved = self.reserved.iter();
         let (node, _) = reserved.find(|(_, of)| **of == token)?;

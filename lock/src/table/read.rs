@@ -299,11 +299,6 @@ impl LockTable {
         self.state.cluster.is_removed(node)
     }
 
-    /// Returns the id that the next node would get if it joined with the join token `token`.
-    pub fn id_for_token(&self, token: u64) -> NodeId {
-        self.state.cluster.id_for_token(token)
-    }
-
     /// Returns a counter that increases with each membership change, for cache invalidation.
     pub fn member_changes(&self) -> u64 {
         self.state.cluster.changes()

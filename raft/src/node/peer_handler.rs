@@ -24,9 +24,8 @@ use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
 use super::leader::transfer::transfer;
-use super::lifecycle::config::HAS_CLUSTER;
 use super::membership::history_store::HistoryStore;
-use super::membership::joining::{by_name, by_token};
+use super::membership::joining::by_name;
 use super::membership::seeds::{describe, describe_to_old, succession_of};
 use super::reads::read_index::confirmed;
 use super::shared::leader_hint::LeaderHint;
@@ -269,21 +268,16 @@ impl PeerHandler for Handler {
                 }
                 EnrolRequest::Propose { .. }
                 | EnrolRequest::Bootstrap { .. }
-                | EnrolRequest::Commit(_) => EnrolReply::Refused(HAS_CLUSTER.to_owned()),
+                | EnrolRequest::Commit(_) => EnrolReply::has_cluster(),
                 EnrolRequest::JoinByName { cluster, name } => {
                     let metrics = self.raft.server_metrics();
                     let membership = Arc::clone(&metrics.borrow_watched().membership_config);
                     let voters: Vec<_> = membership.membership().voter_ids().collect();
                     by_name::join(state, endpoint, &from, (cluster, name), &voters).await
                 }
-                EnrolRequest::Join { token, role } => {
-                    by_token::join(state, endpoint, &from, token, role).await
+                EnrolRequest::RetiredJoin | EnrolRequest::RetiredJoinReplacing => {
+                    EnrolReply::retired()
                 }
-                EnrolRequest::JoinReplacing {
-                    token,
-                    role,
-                    replaces,
-                } => by_token::join(state, endpoint, &from, token.with(replaces), role).await,
             }
         })
     }

@@ -23,7 +23,6 @@ use self::liveness::{Liveness, LivenessRecorder};
 use self::stats::PeerStats;
 use super::auth::admission::Admission;
 use super::auth::identity::Identity;
-use super::auth::join_token::{JoinTerms, JoinToken, Replaces};
 use super::transport::{Connect, Plain, Tcp, Wrap};
 use crate::log_throttle::PeerLogThrottle;
 
@@ -114,21 +113,6 @@ impl PeerEndpoint {
 
     pub(super) fn liveness(&self, node: NodeId) -> LivenessRecorder {
         self.liveness.recorder(node)
-    }
-
-    pub(crate) fn join_token(&self, uses: u32, expires_ms: u64, replaces: Replaces) -> JoinToken {
-        let nonce = self.nonce();
-        let (id, _) = nonce
-            .split_first_chunk()
-            .expect("a nonce is longer than a token id");
-        let terms = JoinTerms {
-            cluster: self.identity.cluster.unwrap_or_default(),
-            id: u64::from_le_bytes(*id),
-            uses,
-            expires_ms,
-            replaces,
-        };
-        JoinToken::new(self.identity.secret.as_ref(), terms)
     }
 
     pub(super) fn nonce(&self) -> [u8; 32] {

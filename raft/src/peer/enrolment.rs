@@ -9,7 +9,6 @@ pub(super) mod survey;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::NodeId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -65,14 +64,6 @@ async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     };
     let answered = timeout(within, question).await;
     answered.map_err(|_| ConnectionError::TooSlow(within))?
-}
-
-/// Returns `true` if `node` completes a handshake at `address` in time.
-pub(crate) async fn answers_at(endpoint: &PeerEndpoint, node: NodeId, address: &str) -> bool {
-    let limit = endpoint.config.dial;
-    dial(endpoint, address, node, Purpose::Enrol, limit)
-        .await
-        .is_ok()
 }
 
 pub(super) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(

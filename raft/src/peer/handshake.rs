@@ -236,8 +236,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     /// Fails if the connection uses TLS and the peer's certificate is not valid for its node id.
     fn check_certificate(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         let is_valid = self.session.as_ref().is_none_or(|session| {
-            let known = self.endpoint.admission.known_as(theirs.node);
-            (session.certificate).is_valid_for(theirs.node, &known, &theirs.info.peer)
+            let name = self.endpoint.admission.name_of(theirs.node);
+            session
+                .certificate
+                .is_valid_for(name.as_ref(), &theirs.info.peer)
         });
         is_valid
             .then_some(())

@@ -1,13 +1,11 @@
 mod seeds;
 
-use super::initial_cluster::parse_initial_cluster;
 use super::*;
 
 fn settings() -> Settings {
     Settings {
-        node_id: Some(1),
         data_dir: Some("/tmp/x".into()),
-        initial_cluster: Some("1=127.0.0.1:7610,2=127.0.0.1:7611".into()),
+        seeds: Some(vec!["127.0.0.1".parse().unwrap()]),
         ..Settings::default()
     }
 }
@@ -36,9 +34,8 @@ fn the_defaults_listen_on_loopback() {
 
 #[test]
 fn a_missing_setting_is_reported_by_name() {
-    assert!(rejected(|s| s.node_id = None).contains("--node-id"));
     assert!(rejected(|s| s.data_dir = None).contains("--data-dir"));
-    assert!(rejected(|s| s.initial_cluster = None).contains("--initial-cluster"));
+    assert!(rejected(|s| s.seeds = None).contains("--seeds"));
 }
 
 #[test]
@@ -143,31 +140,6 @@ fn a_weak_admin_token_is_rejected_and_not_printed() {
 }
 
 #[test]
-fn the_initial_cluster_is_parsed() {
-    let read = parse_initial_cluster(" 1=a:1, 2=b:2 ,3=[::1]:3,").unwrap();
-    assert_eq!(
-        read.into_values().collect::<Vec<_>>(),
-        ["a:1", "b:2", "[::1]:3"]
-    );
-    for text in [
-        "",
-        "a:1",
-        "0=a:1",
-        "x=a:1",
-        "1=a",
-        "1=:1",
-        "1=a:0",
-        "1=a:99999",
-        "1=a:1,1=b:1",
-        "1=a:1,2=a:1",
-    ] {
-        let failure = parse_initial_cluster(text).unwrap_err();
-        assert!(failure.message.starts_with("--initial-cluster: "), "{text}");
-    }
-    assert!(rejected(|s| s.node_id = Some(9)).contains("--node-id 9"));
-}
-
-#[test]
 fn clients_can_connect_to_the_advertised_address() {
     let advertised = |listen: &str, url: Option<&str>| {
         let mut settings = settings();
@@ -181,8 +153,8 @@ fn clients_can_connect_to_the_advertised_address() {
         })
     };
     for (listen, url, expected) in [
-        ("127.0.0.1:7600", None, "http://127.0.0.1:7600"),
-        ("[::1]:7600", None, "http://[::1]:7600"),
+        ("127.0.0.1:7600", None, "http://n1:7600"),
+        ("[::1]:7600", None, "http://n1:7600"),
         ("0.0.0.0:7600", None, "http://n1:7600"),
         ("0.0.0.0:7600", Some("http://locks:80/"), "http://locks:80"),
     ] {

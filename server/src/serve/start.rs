@@ -37,7 +37,8 @@ pub(super) struct Start<'a> {
 impl Start<'_> {
     /// Returns the node once it belongs to a cluster, which may take arbitrarily long.
     pub(super) async fn run(self) -> Result<Node, Failure> {
-        let (config, place) = (self.config, &self.config.place);
+        let config = self.config;
+        let place = &config.place;
         let peer_security: Arc<dyn Wrap> = match &self.credentials {
             Some(credentials) => {
                 tokio::spawn(Arc::clone(credentials).watch(Arc::clone(self.gauges)));
@@ -65,13 +66,12 @@ impl Start<'_> {
             credentials.identify(names.map(ToString::to_string).collect())?;
         }
         let mut peer_listen = config.peer_listen.clone();
-        if let Some(address) = address.filter(|_| place.is_seeded()) {
+        if let Some(address) = address {
             peer_listen.set_default_port(address.port);
         }
         let peer_listener = Box::new(listener::bind(&peer_listen)?);
         tracing::info!(
             %name,
-            node_id = place.node_id,
             data_dir = %config.data_dir.display(),
             http = %advertise_http,
             peer = %advertise_peer,
@@ -83,7 +83,6 @@ impl Start<'_> {
             name,
             seeds,
             waiting: self.waiting,
-            node_id: place.node_id,
             data_dir: config.data_dir.clone(),
             peer_listener,
             advertise_peer,
@@ -92,9 +91,6 @@ impl Start<'_> {
             leader_preference: config.leader_preference,
             replace_dead_after: config.replace_dead_after,
             auto_level_after: config.auto_level_after,
-            initial_cluster: place.initial_cluster.clone(),
-            bootstraps: place.bootstraps,
-            join: place.join.clone(),
             cluster_secret: config.cluster_secret.clone(),
             peer_security,
             global_prefix: config.global_prefix.clone(),

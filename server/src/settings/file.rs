@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn an_unknown_setting_is_reported_with_its_line() {
-        let error = parse("node-id = 1\nnode_name = 'x'").unwrap_err();
+        let error = parse("backup-keep = 1\nnode_name = 'x'").unwrap_err();
         assert_eq!(error.message, "line 2: unknown setting `node_name`");
     }
 

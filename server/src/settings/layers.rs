@@ -26,7 +26,7 @@ pub(crate) fn file_and_variables(path: Option<&Path>) -> Result<Settings, Failur
     Ok(settings)
 }
 
-/// Parses `EVERMIND_NODE_ID` exactly like `--node-id`, and so on for each setting. An empty
+/// Parses `EVERMIND_DATA_DIR` exactly like `--data-dir`, and so on for each setting. An empty
 /// variable counts as unset. `EVERMIND_LOG` is an alias of `EVERMIND_LOG_LEVEL`.
 fn variables(read: impl Fn(&str) -> Option<OsString>) -> Result<ArgMatches, Failure> {
     let command = Settings::augment_args(clap::Command::new("evermind").no_binary_name(true));
@@ -81,19 +81,19 @@ mod tests {
     #[test]
     fn flags_override_variables_and_variables_override_the_file() {
         let variables = [
-            ("EVERMIND_NODE_ID", "2"),
+            ("EVERMIND_BACKUP_KEEP", "2"),
             ("EVERMIND_LISTEN", "b:1"),
             ("EVERMIND_LOG", "debug"),
         ];
-        let file = "node-id = 3\nlisten = 'c:1'\npeer-listen = 'c:2'\nlog-format = 'json'";
+        let file = "backup-keep = 3\nlisten = 'c:1'\npeer-listen = 'c:2'\nlog-format = 'json'";
         let mut all = layered(file, &variables).unwrap();
         let flags = Settings::augment_args(clap::Command::new("evermind")).get_matches_from([
             "evermind",
-            "--node-id",
+            "--backup-keep",
             "1",
         ]);
         all.override_with(&flags, "command line").unwrap();
-        assert_eq!(all.node_id, Some(1));
+        assert_eq!(all.backup_keep, Some(1));
         assert_eq!(all.listen.as_deref(), Some("b:1"));
         assert_eq!(all.peer_listen.as_deref(), Some("c:2"));
         assert_eq!(all.log_format, Some(LogFormat::Json));
@@ -175,15 +175,15 @@ mod tests {
 
     #[test]
     fn an_invalid_variable_is_reported_by_name() {
-        let error = from(&[("EVERMIND_NODE_ID", "one")]).unwrap_err();
-        assert!(error.message.contains("--node-id"), "{}", error.message);
-        assert!(error.hint.unwrap().contains("EVERMIND_NODE_ID"));
+        let error = from(&[("EVERMIND_BACKUP_KEEP", "one")]).unwrap_err();
+        assert!(error.message.contains("--backup-keep"), "{}", error.message);
+        assert!(error.hint.unwrap().contains("EVERMIND_BACKUP_KEEP"));
     }
 
     #[test]
     fn an_empty_variable_is_unset() {
         assert_eq!(
-            from(&[("EVERMIND_NODE_ID", "")]).unwrap(),
+            from(&[("EVERMIND_BACKUP_KEEP", "")]).unwrap(),
             Settings::default()
         );
     }

@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn variables_of_other_commands_and_programs_are_allowed() {
         checked(&[
-            ("EVERMIND_NODE_ID", "1"),
+            ("EVERMIND_BACKUP_KEEP", "1"),
             ("EVERMIND_LOG", "debug"),
             ("EVERMIND_API_KEY", "k"),
             ("EVERMIND_BASE_URL", "u"),

@@ -3,21 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use data_encoding::HEXUPPER;
-use evermind_lock::command::NodeId;
 use evermind_raft::peer::CertificateNames;
 use humantime::format_rfc3339_seconds;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
-
-/// Suffix of the DNS name that identifies a node in its certificate. Not a public domain.
-const DOMAIN: &str = ".evermind";
-
-/// Returns the DNS name with which `evermind tls sign` identifies a node id.
-pub(super) fn node_name(node: NodeId, cluster: &str) -> String {
-    format!("n{node}.{cluster}{DOMAIN}")
-}
 
 /// The fields of an X.509 certificate that Evermind uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,26 +51,10 @@ impl Certificate {
         })
     }
 
-    /// Returns the node id and cluster name of each DNS name `n<id>.<cluster>.evermind`.
-    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        self.names.iter().filter_map(|name| {
-            let (node, cluster) = name
-                .strip_suffix(DOMAIN)?
-                .strip_prefix('n')?
-                .split_once('.')?;
-            Some((node.parse().ok()?, cluster))
-        })
-    }
-
-    /// Returns the names of this certificate, as the node with the certificate `own` sees them. If
-    /// `own` has cluster names, the node ids of other clusters are left out.
-    pub(super) fn names_for(&self, own: &Self) -> CertificateNames {
-        let clusters: Vec<&str> = own.nodes().map(|(_, cluster)| cluster).collect();
-        let nodes = self.nodes();
-        let nodes = nodes.filter(|(_, cluster)| clusters.is_empty() || clusters.contains(cluster));
+    /// Returns the names of this certificate, for the peer handshake.
+    pub(super) fn peer_names(&self) -> CertificateNames {
         CertificateNames {
             names: self.names.clone(),
-            node_ids: nodes.map(|(node, _)| node).collect(),
         }
     }
 

@@ -152,9 +152,9 @@ impl Credentials {
             return;
         }
         match load(&bytes) {
-            Ok(loaded) if !loaded.can_replace(&current, own_names.first()) => tracing::warn!(
+            Ok(loaded) if !loaded.identifies(own_names.first()) => tracing::warn!(
                 names = ?loaded.chain.leaf().names,
-                "the new TLS certificate is for another node or cluster name; keeping the current certificate"
+                "the new TLS certificate is for another node; keeping the current certificate"
             ),
             Ok(loaded) => {
                 let (expires, fingerprint) = (

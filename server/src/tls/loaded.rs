@@ -28,13 +28,9 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Returns `true` if this certificate identifies the node that has `old` and the given name.
-    pub(super) fn can_replace(&self, old: &Self, name: Option<&String>) -> bool {
-        let (new, old) = (self.chain.leaf(), old.chain.leaf());
-        if new.nodes().next().is_some() && old.nodes().next().is_some() {
-            return new.nodes().any(|node| old.nodes().any(|own| own == node));
-        }
-        name.is_none_or(|name| new.names_for(new).covers(name))
+    /// Returns `true` if this certificate covers the node's name, or the node has no name yet.
+    pub(super) fn identifies(&self, name: Option<&String>) -> bool {
+        name.is_none_or(|name| self.chain.leaf().peer_names().covers(name))
     }
 }
 

@@ -15,7 +15,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::certificate::Certificate;
 use super::connections::PeerChain;
 use super::credentials::Credentials;
-use super::loaded::Loaded;
 
 /// The TLS exporter label (RFC 5705) for channel binding: it ties a peer's proof that it has the
 /// cluster secret to this TLS session.
@@ -76,7 +75,7 @@ impl Wrap for PeerTls {
 
     fn certificate(&self) -> Option<CertificateNames> {
         let loaded = self.credentials.current();
-        Some(loaded.chain.leaf().names_for(loaded.chain.leaf()))
+        Some(loaded.chain.leaf().peer_names())
     }
 }
 
@@ -97,7 +96,7 @@ async fn accept(
     let loaded = credentials.current();
     let acceptor = TlsAcceptor::from(Arc::clone(&loaded.accept_peers));
     let stream = acceptor.accept(stream).await?;
-    let (session, chain) = session(stream.get_ref().1, &loaded)?;
+    let (session, chain) = session(stream.get_ref().1)?;
     let stream = credentials.supervise(Box::new(stream), chain, &loaded);
     Ok((stream, Some(session)))
 }
@@ -108,15 +107,12 @@ async fn dial(stream: PeerStream, credentials: &Credentials) -> io::Result<Wrapp
     let name = ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED));
     let connector = TlsConnector::from(Arc::clone(&loaded.dial_peers));
     let stream = connector.connect(name, stream).await?;
-    let (session, chain) = session(stream.get_ref().1, &loaded)?;
+    let (session, chain) = session(stream.get_ref().1)?;
     let stream = credentials.supervise(Box::new(stream), chain, &loaded);
     Ok((stream, Some(session)))
 }
 
-fn session<T>(
-    connection: &ConnectionCommon<T>,
-    loaded: &Loaded,
-) -> io::Result<(SecureSession, PeerChain)> {
+fn session<T>(connection: &ConnectionCommon<T>) -> io::Result<(SecureSession, PeerChain)> {
     let binding = connection
         .export_keying_material([0; 32], BINDING, None)
         .map_err(io::Error::other)?;
@@ -127,7 +123,7 @@ fn session<T>(
     let certificate = Certificate::read(certificate).map_err(io::Error::other)?;
     let session = SecureSession {
         binding,
-        certificate: certificate.names_for(loaded.chain.leaf()),
+        certificate: certificate.peer_names(),
     };
     Ok((session, chain))
 }

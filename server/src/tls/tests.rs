@@ -6,30 +6,46 @@ mod self_issued;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_raft::peer::{SecureSession, Side, Wrap as _, Wrapped};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
-use super::authority::Authority;
 use super::credentials::Credentials;
+use super::issuer::{Issuer, new_authority};
 use super::peers::PeerTls;
 use super::source::{Files, Source};
 
 struct Certified {
     dir: TempDir,
+    issuer: Issuer,
 }
 
 impl Certified {
     /// Creates a CA and certificates for nodes 1 to 3.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let authority = Authority::create(dir.path(), "test").unwrap();
+        let ca = new_authority("test").unwrap();
+        let issuer = Issuer::read(&ca.certificate, &ca.key).unwrap();
+        let certified = Self { dir, issuer };
+        std::fs::write(certified.path("ca.crt"), ca.certificate).unwrap();
         for node in 1..=3 {
-            authority.sign(node, &["a.example".to_owned()]).unwrap();
+            certified.issue(node);
         }
-        Self { dir }
+        certified
+    }
+
+    /// Writes a new key, and a certificate for the name `nNODE` that is valid for 365 days.
+    fn issue(&self, node: NodeId) {
+        let year = Duration::from_hours(365 * 24);
+        let issued = self
+            .issuer
+            .issue("node", [format!("n{node}")], year)
+            .unwrap();
+        std::fs::write(self.path(&format!("node-{node}.crt")), issued.certificate).unwrap();
+        std::fs::write(self.path(&format!("node-{node}.key")), issued.key).unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -80,26 +96,10 @@ async fn each_side_knows_which_node_the_other_one_is() {
         let (dialed, accepted) = connect(&nodes.node(1), &nodes.node(2), expected).await;
         let (dialed, accepted) = (session(dialed), session(accepted));
         assert_eq!(dialed.binding, accepted.binding);
-        assert_eq!(dialed.certificate.node_ids, [2]);
-        assert_eq!(accepted.certificate.node_ids, [1]);
-        assert!(dialed.certificate.covers("a.example") && !dialed.certificate.covers("b.example"));
+        assert!(dialed.certificate.covers("n2") && !dialed.certificate.covers("n1"));
+        assert!(accepted.certificate.covers("n1") && !accepted.certificate.covers("n2"));
     }
-    assert_eq!(nodes.node(1).certificate().unwrap().node_ids, [1]);
-}
-
-#[test]
-fn a_certificate_can_have_several_node_ids_and_those_of_another_cluster_do_not_count() {
-    let with = |names: &[&str]| {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let made = rcgen::generate_simple_self_signed(names).unwrap();
-        super::Certificate::read(made.cert.der()).unwrap()
-    };
-    let peer = with(&["n1.prod.evermind", "n2.prod.evermind", "n3.test.evermind"]);
-    assert_eq!(
-        peer.names_for(&with(&["n9.prod.evermind"])).node_ids,
-        [1, 2]
-    );
-    assert_eq!(peer.names_for(&with(&["a.example"])).node_ids, [1, 2, 3]);
+    assert!(nodes.node(1).certificate().unwrap().covers("n1"));
 }
 
 #[tokio::test]
@@ -164,12 +164,10 @@ async fn nodes_with_and_without_tls_work_together_while_a_cluster_changes() {
 async fn files_that_do_not_belong_together_are_not_used() {
     let nodes = Certified::new();
     let credentials = nodes.credentials(1, &nodes.path("ca.crt"));
+    credentials.identify(vec!["n1".to_owned()]).unwrap();
     let expires = credentials.current().chain.leaf().fingerprint.clone();
     let now = || credentials.current().chain.leaf().fingerprint.clone();
-    Authority::open(nodes.dir.path())
-        .unwrap()
-        .sign(1, &[])
-        .unwrap();
+    nodes.issue(1);
     let renewed = std::fs::read(nodes.path("node-1.key")).unwrap();
     // The certificate has changed, and the key has not yet.
     std::fs::copy(nodes.path("node-2.key"), nodes.path("node-1.key")).unwrap();
@@ -183,19 +181,6 @@ async fn files_that_do_not_belong_together_are_not_used() {
     for end in ["crt", "key"] {
         let [from, to] = [2, 1].map(|node| nodes.path(&format!("node-{node}.{end}")));
         std::fs::copy(from, to).unwrap();
-    }
-    credentials.reload();
-    assert_eq!(now(), before);
-    // Valid files, but for another cluster name, which the peers would reject.
-    let other = Authority::create(&nodes.path("other"), "renamed").unwrap();
-    let signed = other.sign(1, &[]).unwrap();
-    let authority = nodes.path("other").join("ca.crt");
-    for (from, to) in signed
-        .iter()
-        .chain([&authority])
-        .zip(["node-1.crt", "node-1.key", "ca.crt"])
-    {
-        std::fs::copy(from, nodes.path(to)).unwrap();
     }
     credentials.reload();
     assert_eq!(now(), before);

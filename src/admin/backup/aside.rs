@@ -161,7 +161,7 @@ mod tests {
                 rename(from, to).unwrap();
             }
             if (1..steps).contains(&done) {
-                let started = DataDir::open(&RealDisk, dir, Some(1), 1, 1, None);
+                let started = DataDir::open(&RealDisk, dir, 1, 1, None);
                 let is_refused = matches!(started, Err(DataDirError::InterruptedInPlace { .. }));
                 assert!(is_refused, "after {done}: {started:?}");
             }

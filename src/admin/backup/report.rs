@@ -130,9 +130,6 @@ impl Report {
                 "next: run `evermind serve --config node.toml` on every machine, as before, with {dir} as the data directory of this one"
             );
             say!("the other nodes need empty data directories, and rejoin by themselves");
-            say!(
-                "a node without seeds needs --node-id {node} --initial-cluster {node}=HOST:7610 instead, and the others a join token"
-            );
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -3,14 +3,12 @@
 use std::io;
 use std::path::PathBuf;
 
-use evermind_lock::command::NodeId;
 use evermind_lock::names::NodeName;
 
 use crate::codec::Unsupported;
 
 /// The advice shown to the operator when a data directory has lost data.
-pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir (a node without seeds also needs --join, and \
-    --join-token-file with a token from `evermind cluster token`); or restore the data directory exactly \
+pub const REPLACE_OR_RESTORE: &str = "replace the node: start it with an empty --data-dir; or restore the data directory exactly \
     as it was at its last shutdown, never from an older copy";
 
 /// The advice shown to the operator when a newer cluster has replaced the cluster of a node.
@@ -26,16 +24,6 @@ pub enum DataDirError {
     InUse {
         /// The directory.
         path: PathBuf,
-    },
-    /// The directory belongs to another node.
-    #[error("{path} belongs to node {found}, but this is node {wanted}")]
-    OtherNode {
-        /// The directory.
-        path: PathBuf,
-        /// The node id stored in the directory.
-        found: NodeId,
-        /// The id of the node that tried to open the data directory.
-        wanted: NodeId,
     },
     /// The directory belongs to a node with another name.
     #[error("{path} belongs to the node named {found}, but this node is named {wanted}")]
@@ -133,11 +121,6 @@ impl DataDirError {
             Self::InUse { .. } => {
                 "each node needs its own data directory: stop the other process or choose another \
                  --data-dir"
-            }
-            Self::OtherNode { found, .. } => {
-                return Some(format!(
-                    "start with --node-id {found}, or choose another --data-dir"
-                ));
             }
             Self::OtherName { .. } => {
                 "a node keeps its name: start it without --name, or choose another --data-dir"

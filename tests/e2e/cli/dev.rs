@@ -15,7 +15,7 @@ use crate::harness::command::{Ended, Running, run};
 use crate::harness::http::Request;
 use crate::harness::ports::Ports;
 use crate::harness::process::{evermind, has_ended};
-use crate::harness::{TestCluster, until};
+use crate::harness::until;
 
 const READY_WITHIN: Duration = Duration::from_secs(40);
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
@@ -375,18 +375,6 @@ fn commands_find_a_running_dev_on_any_port() {
     assert_eq!(command("lock show k --json").json()["fencingToken"], token);
     first.stop();
     command("lock show k").failed(2, "no API key given");
-}
-
-/// Release 0.2.0 started its nodes with the deprecated flags, so its members have no names.
-#[test]
-fn a_directory_from_before_seeds_starts_on_other_ports() {
-    let old = TestCluster::start_deprecated(&[]);
-    let token = old.client(1).take("k", "u", 600_000).token();
-    old.kill_all();
-    let ports = Ports::reserve();
-    let dev = Dev::start(&ports, Some(old.dir()));
-    assert_eq!(dev.client(2).get("/v1/locks/k").token(), token);
-    dev.stop();
 }
 
 #[test]

@@ -4,8 +4,6 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
-
 use super::bootstrap::{operate, succeeds};
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;

@@ -4,7 +4,6 @@
 //! `evermind cluster bootstrap`. Only [`TestCluster::start_named`] adds TLS, which costs CPU time.
 
 mod arguments;
-pub mod deprecated;
 pub mod held_lock;
 mod members;
 mod named;
@@ -109,10 +108,6 @@ impl TestCluster {
 
     /// Prepares three nodes with additional arguments.
     pub fn prepare_with(more: &[&str]) -> Self {
-        Self::prepare_by(serve_arguments, more)
-    }
-
-    fn prepare_by(arguments_of: fn(&Serve<'_>) -> Vec<OsString>, more: &[&str]) -> Self {
         let dir = tempfile::Builder::new()
             .prefix("evermind-test-")
             .tempdir()
@@ -129,7 +124,7 @@ impl TestCluster {
                 let data_dir = dir.path().join(format!("node-{id}"));
                 let log = dir.path().join(format!("node-{id}.log"));
                 let http = http_address(&ports, id);
-                let mut arguments = arguments_of(&Serve {
+                let mut arguments = serve_arguments(&Serve {
                     id,
                     data_dir: &data_dir,
                     http,

@@ -1,16 +1,14 @@
 //! The configuration of a node, and its startup errors.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::node::membership::enrolment::waiting::Waiting;
 use crate::node::time::clock::{Clocks, SystemClocks};
-use crate::peer::{Connect, JoinToken, Listen, PeerConfig, Secret, Tcp, Wrap};
+use crate::peer::{Connect, Listen, PeerConfig, Secret, Tcp, Wrap};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{KeyHash, NodeId};
-use evermind_lock::member::Role;
 use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
 use evermind_storage::blocking::BlockingExecutor;
@@ -20,26 +18,14 @@ use evermind_storage::log::{LogOpenError, LogOptions};
 use evermind_storage::restore::RestoreError;
 use evermind_storage::state_machine::{StateOpenError, TableEngine};
 
-/// Prefix of the refusal sent to a joining node whose address belongs to an existing member. The
-/// joining node recognises the refusal by this text.
-pub(crate) const ADDRESS_IN_USE: &str = "address_in_use";
-
-/// The refusal of a bootstrap by a node that has a cluster. The coordinator recognises this text.
-pub(crate) const HAS_CLUSTER: &str = "it already belongs to a cluster";
-
 /// The configuration of a node.
 pub struct NodeConfig {
     /// The name of this node. Must match the name stored in a data directory that has data.
     pub name: NodeName,
     /// The peer addresses (`host:port`) at which this node looks for its cluster, at every start.
-    /// Without seeds, an empty node needs `initial_cluster` or `join`.
     pub seeds: Vec<String>,
     /// Reports why an empty node waits, and passes it bootstrap requests.
     pub waiting: Waiting,
-    /// The id (1 or greater) of this node in `initial_cluster`; `None` for a joining node, which is
-    /// assigned an id. Must match the id stored in the data directory at every later start, unless
-    /// there are `seeds`.
-    pub node_id: Option<NodeId>,
     /// Directory for the log, checkpoint and snapshots. Created if missing.
     pub data_dir: PathBuf,
     /// The listener for peer connections. The caller binds it, so that a port conflict fails early.
@@ -59,14 +45,6 @@ pub struct NodeConfig {
     /// Time for which every member must run a newer binary before this node, as leader, raises the
     /// cluster version. `None` disables automatic upgrades.
     pub auto_level_after: Option<Duration>,
-    /// Ids and peer addresses (`host:port`) of all initial members, including this node. The
-    /// addresses are used at every start, the ids only at the first.
-    pub initial_cluster: BTreeMap<NodeId, String>,
-    /// True if this node bootstraps the cluster when its data directory is empty. Set it on one
-    /// initial member.
-    pub bootstraps: bool,
-    /// The cluster to join if the data directory is empty.
-    pub join: Option<JoinConfig>,
     /// The shared secret that authenticates peers.
     pub cluster_secret: Option<Secret>,
     /// The transport security (TLS or none) for connections to other nodes.
@@ -77,18 +55,6 @@ pub struct NodeConfig {
     pub bootstrap_key: Option<(KeyHash, IdentityId)>,
     /// Log compaction thresholds.
     pub log_kept: LogKept,
-}
-
-/// Settings for joining a running cluster.
-#[derive(Debug, Clone)]
-pub struct JoinConfig {
-    /// The peer addresses (`host:port`) of some members. One of them must be up for the join. Later
-    /// they serve to find members that have moved.
-    pub members: Vec<String>,
-    /// The join token that authorises this node. Needed only while the data directory is empty.
-    pub token: Option<JoinToken>,
-    /// The role that the node requests: voter or learner.
-    pub role: Role,
 }
 
 /// Log compaction thresholds. Tests lower them to get snapshots sooner.
@@ -233,24 +199,6 @@ impl Default for Environment {
 /// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configured node id is 0; ids start at 1.
-    #[error("the node id must be 1 or greater")]
-    NodeId,
-    /// The configured node id is not listed in `--initial-cluster`.
-    #[error("node {node} is not in the initial cluster, whose members are {members:?}")]
-    NotAMember {
-        /// The id of this node.
-        node: NodeId,
-        /// The ids of the initial members.
-        members: Vec<NodeId>,
-    },
-    /// The bootstrap flag `--found` is still set, although other nodes have joined. If this node
-    /// lost its disk, the flag would make it bootstrap a second cluster.
-    #[error("--found is still set, but other nodes have joined this node's cluster")]
-    StillBootstraps,
-    /// The data directory is empty, and no cluster is configured.
-    #[error("the data directory is empty, and neither seeds, --initial-cluster nor --join is set")]
-    NoCluster,
     /// An initial member refused the bootstrap.
     #[error("the cluster was not bootstrapped, because node {node} refused: {why}")]
     NotBootstrapped {
@@ -258,26 +206,6 @@ pub enum StartError {
         node: NodeId,
         /// The reason that the member gave.
         why: String,
-    },
-    /// Bootstrap was refused: the data directory is empty, but a peer lists this node as a member.
-    #[error(
-        "the cluster was not bootstrapped: node {by} belongs to a cluster that already lists this node as a member"
-    )]
-    HasCluster {
-        /// The peer that lists this node as a member.
-        by: NodeId,
-    },
-    /// The cluster refused the join request.
-    #[error("the cluster refused the join request: {why}")]
-    NotJoined {
-        /// The reason for the refusal.
-        why: String,
-    },
-    /// The TLS certificate was issued for another node, so peers would reject it.
-    #[error("this is node {node}, but the TLS certificate was issued for another node")]
-    WrongCertificate {
-        /// The id of this node.
-        node: NodeId,
     },
     /// The TLS certificate does not cover the node's name, so peers would reject it.
     #[error("this node is named {0}, but its TLS certificate does not cover that name")]
@@ -329,36 +257,9 @@ impl StartError {
     /// Returns advice for the operator on how to fix the error, if there is any.
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::NodeId => Some("--node-id 1".to_owned()),
-            Self::NotAMember { .. } => Some(
-                "--initial-cluster must list every initial member as id=host:port, including this one"
-                    .to_owned(),
-            ),
-            Self::NoCluster => Some(
-                "start the node with the file that `evermind init` writes: --config node.toml"
-                    .to_owned(),
-            ),
-            Self::StillBootstraps => Some(
-                "remove --found: if this node lost its disk, it would bootstrap a second cluster, and grant locks that are \
-                 held in this one"
-                    .to_owned(),
-            ),
-            Self::HasCluster { .. } => Some(format!(
-                "this node has lost its data: {REPLACE_OR_RESTORE}"
-            )),
             Self::NotBootstrapped { .. } => Some(format!(
                 "if the cluster has never served requests, empty the data directories of all initial members and start again; if \
                  this node was a member of a running cluster, the node has lost its data: {REPLACE_OR_RESTORE}"
-            )),
-            Self::NotJoined { why } if why.starts_with(ADDRESS_IN_USE) => Some(
-                "give this node another --advertise-peer, or stop the other node and use a token that replaces it".to_owned(),
-            ),
-            Self::NotJoined { .. } => {
-                Some("create a new token with `evermind cluster token`".to_owned())
-            }
-            Self::WrongCertificate { node } => Some(format!(
-                "`evermind tls sign --node {node}=HOST` issues the right certificate; then start the node again, with the same data \
-                 directory"
             )),
             Self::NameNotCovered(name) => Some(format!(
                 "issue a certificate for {name}; then start the node again, with the same data directory"

@@ -15,9 +15,7 @@ use super::config::{Environment, NodeConfig, StartError, Timing};
 use crate::node::membership::admission::NoMembers;
 use crate::node::membership::enrolment;
 use crate::node::membership::succession::{self, SuccessionError};
-use crate::peer::{
-    self, AddressBook, Connect, KnownAs, PeerEndpoint, Secret, Survey, Wrap, survey_all,
-};
+use crate::peer::{self, AddressBook, Connect, PeerEndpoint, Secret, Survey, Wrap, survey_all};
 
 /// Asks seeds (`host:port`) about their clusters, before a node has started. A call asks every IP
 /// address of every seed, and takes at most three dial timeouts: 3 s with [`Timing::LAN`].
@@ -75,13 +73,11 @@ pub(super) async fn enrol(
     environment: &Environment,
     timing: Timing,
 ) -> Result<BTreeMap<NodeId, String>, StartError> {
-    // `--found` is often left in place on a machine that later joins as its own replacement.
-    config.bootstraps &= config.join.is_none();
     match dir.enrolment() {
         // A coordinator creates its log only after every member has stored the plan.
         Enrolment::Bootstrapping(_) if dir.is_fresh() && dir.plan().is_some() => {}
         Enrolment::Bootstrapping(_) | Enrolment::Member(_) => return Ok(BTreeMap::new()),
-        Enrolment::None | Enrolment::Proposed(_) => check_flags(config)?,
+        Enrolment::None | Enrolment::Proposed(_) => {}
     }
     let nobody = Arc::<NoMembers>::default();
     let identity = identity(config, dir, None);
@@ -90,65 +86,27 @@ pub(super) async fn enrol(
     enrolment::enrol(config, environment, timing, (endpoint, nobody), dir).await
 }
 
-/// Checks that the flags of an empty node give it a way into a cluster.
-fn check_flags(config: &NodeConfig) -> Result<(), StartError> {
-    let has_token = (config.join.as_ref()).is_some_and(|join| join.token.is_some());
-    if !config.bootstraps && (has_token || !config.seeds.is_empty()) {
-        return Ok(());
-    }
-    if config.bootstraps {
-        tracing::warn!(
-            "--found is deprecated: after the loss of all disks it starts a new cluster, which grants held locks \
-             again; hint: remove it once the cluster runs, or use `evermind init` and `evermind cluster bootstrap`"
-        );
-    }
-    let members = &config.initial_cluster;
-    match config.node_id {
-        Some(0) => Err(StartError::NodeId),
-        Some(node) if members.contains_key(&node) => check_certificate(config, node, None),
-        Some(node) if !members.is_empty() => {
-            let members = members.keys().copied().collect();
-            Err(StartError::NotAMember { node, members })
-        }
-        _ => Err(StartError::NoCluster),
-    }
-}
-
-/// Fails if peers would reject this node's TLS certificate for the id `node`. `recorded` is the
-/// name that the local table has for that id.
+/// Fails if peers would reject this node's TLS certificate. `recorded` is the name that the local
+/// table has for this node.
 pub(super) fn check_certificate(
     config: &NodeConfig,
-    node: NodeId,
-    recorded: Option<NodeName>,
+    recorded: Option<&NodeName>,
 ) -> Result<(), StartError> {
     let Some(certificate) = config.peer_security.certificate() else {
         return Ok(());
     };
-    let is_by_id = config.seeds.is_empty() && !certificate.node_ids.is_empty();
-    let known = match recorded {
-        Some(name) => KnownAs::Named(name),
-        // The name may be in an entry that is not applied yet.
-        None if !is_by_id && certificate.covers(config.name.as_str()) => return Ok(()),
-        None => KnownAs::Unnamed,
-    };
-    if certificate.is_valid_for(node, &known, &config.advertise_peer) {
-        Ok(())
-    } else if is_by_id {
-        Err(StartError::WrongCertificate { node })
-    } else {
-        Err(StartError::NameNotCovered(config.name.clone()))
+    // The name may be in an entry that is not applied yet.
+    let is_name_pending = recorded.is_none() && certificate.covers(config.name.as_str());
+    if is_name_pending || certificate.is_valid_for(recorded, &config.advertise_peer) {
+        return Ok(());
     }
+    Err(StartError::NameNotCovered(config.name.clone()))
 }
 
 /// Returns the addresses of the other members that are known before the log is applied.
-pub(super) fn first_addresses(
-    config: &NodeConfig,
-    dir: &DataDir,
-    joined: BTreeMap<NodeId, String>,
-) -> AddressBook {
+pub(super) fn first_addresses(dir: &DataDir, joined: BTreeMap<NodeId, String>) -> AddressBook {
     let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
     let mut known: BTreeMap<_, _> = planned.map(|m| (m.node, m.peer.clone())).collect();
-    known.extend(config.initial_cluster.clone());
     known.extend(joined);
     known.remove(&dir.node());
     AddressBook::new(known)

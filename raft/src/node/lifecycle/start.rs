@@ -1,6 +1,5 @@
 //! Starts a node: opens its data directory, then connects its parts.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -86,10 +85,10 @@ impl Node {
         let mut dir = storage.dir;
         let id = dir.node();
         let table = storage.state_machine.handle();
-        check_certificate(&config, id, table.read(|t| t.member_name(id).cloned()))?;
+        table.read(|table| check_certificate(&config, table.member_name(id)))?;
         let is_drill = isolate_drill(&table, &mut config);
         let is_restored = is_restored(&table, storage.last);
-        let addresses = first_addresses(&config, &dir, joined);
+        let addresses = first_addresses(&dir, joined);
         let (state, queue) = node_state(&dir, &environment, timing, table, addresses.clone());
         let _ = storage.observer.0.set(Arc::clone(&state));
 
@@ -98,7 +97,6 @@ impl Node {
         let admission = PeerAdmission {
             state: Arc::clone(&state),
             histories: Arc::clone(&histories),
-            configured: config.initial_cluster.keys().copied().collect(),
         };
         let identity = identity(&config, &dir, storage.last);
         let mut endpoint = PeerEndpoint::new(identity, addresses, Arc::new(admission));
@@ -120,19 +118,16 @@ impl Node {
         let bootstrap = bootstrap(&config, &dir);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
         let server = (!is_drill).then(|| peer::serve(endpoint, config.peer_listener, handler));
-        let rejoins = !config.seeds.is_empty();
         let seeds = Seeds {
             state: Arc::clone(&state),
             peers: peers.clone(),
             own,
             configured: config.seeds,
-            join: config.join.map(|join| join.members).unwrap_or_default(),
         };
         let check = seeds.check_at_start(&*environment.disk, &dir, is_restored, &config.waiting);
         check.await?;
         raft.run();
-        let configured = config.initial_cluster.into_keys().collect();
-        finish_bootstrap(&raft, &storage.log, configured, &mut dir, &environment).await?;
+        finish_bootstrap(&raft, &storage.log, &mut dir, &environment).await?;
 
         // 4. Start the background tasks.
         let background = BackgroundTasks::default();
@@ -175,7 +170,6 @@ impl Node {
                     checkpoints,
                     log: storage.log,
                     disk: environment.disk,
-                    rejoins,
                     dir,
                 },
             }),
@@ -193,8 +187,6 @@ fn isolate_drill(table: &StateMachineHandle, config: &mut NodeConfig) -> bool {
         "this cluster is a drill: it has no peers, and refuses the API keys of its backup"
     );
     config.seeds.clear();
-    config.initial_cluster.clear();
-    config.join = None;
     true
 }
 
@@ -234,18 +226,18 @@ async fn build_raft(
     built.await.map_err(|error| failed(&error))
 }
 
-/// Writes the first log entry, if this node coordinates a bootstrap. `configured` are the initial
-/// members of a bootstrap that release 0.1.0 began, which has no plan.
+/// Writes the first log entry, if this node coordinates a bootstrap.
 async fn finish_bootstrap(
     raft: &Raft,
     log: &LogStore,
-    configured: BTreeSet<NodeId>,
     dir: &mut DataDir,
     environment: &Environment,
 ) -> Result<(), StartError> {
-    if let Enrolment::Bootstrapping(cluster) = dir.enrolment() {
-        let planned = (dir.plan()).map(|plan| plan.members.iter().map(|m| m.node).collect());
-        initialize(raft, log, planned.unwrap_or(configured)).await?;
+    if let Enrolment::Bootstrapping(cluster) = dir.enrolment()
+        && let Some(plan) = dir.plan()
+    {
+        let members = plan.members.iter().map(|member| member.node).collect();
+        initialize(raft, log, members).await?;
         dir.enrol(&*environment.disk, dir.node(), Enrolment::Member(cluster))?;
     }
     Ok(())

@@ -84,10 +84,9 @@ pub(crate) fn open_dir(
         (environment.random)(&mut bytes);
         u128::from_le_bytes(bytes)
     };
-    let (new_disk, start) = (random(), random());
-    // A node with seeds gets a new id whenever it joins again.
-    let node = config.node_id.filter(|_| config.seeds.is_empty());
-    Ok(DataDir::open(disk, path, node, new_disk, start, lock)?)
+    let new_disk = random();
+    let start = random();
+    Ok(DataDir::open(disk, path, new_disk, start, lock)?)
 }
 
 impl Storage {
@@ -122,15 +121,9 @@ impl Storage {
             observer: Arc::clone(&observer) as Arc<dyn Observer>,
             apply_budget: environment.apply_budget,
         })?;
-        let (cluster_version, members) = state_machine
-            .handle()
-            .read(|table| (table.cluster_version(), table.members().count()));
+        let cluster_version = state_machine.handle().read(LockTable::cluster_version);
         if cluster_version > CLUSTER_VERSION_MAX {
             return Err(StartError::TooOld(cluster_version));
-        }
-        // With other initial members, the node would check with them before bootstrapping.
-        if config.bootstraps && config.initial_cluster.len() == 1 && members > 1 {
-            return Err(StartError::StillBootstraps);
         }
         dir.mark_initialized(&*environment.disk)?;
         let histories = HistoryStore::open(

@@ -1,10 +1,10 @@
 //! Admits or rejects peers, and handles rejection by them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
 use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DiskHistory, REPLACE_OR_RESTORE};
 use openraft::base::BoxFuture;
@@ -15,7 +15,7 @@ use super::history_store::HistoryStore;
 use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
-use crate::peer::{Admission, Contact, KnownAs, PeerRejection};
+use crate::peer::{Admission, Contact, PeerRejection};
 
 /// Time for which a peer's claim on an empty node counts. A running peer dials more often than this.
 const CLAIM_LASTS: Duration = Duration::from_secs(3);
@@ -23,8 +23,6 @@ const CLAIM_LASTS: Duration = Duration::from_secs(3);
 pub(crate) struct PeerAdmission {
     pub(crate) state: Arc<NodeState>,
     pub(crate) histories: Arc<HistoryStore>,
-    /// The ids in `--initial-cluster`.
-    pub(crate) configured: BTreeSet<NodeId>,
 }
 
 impl PeerAdmission {
@@ -81,16 +79,12 @@ impl Admission for PeerAdmission {
         self.histories.earlier_start(peer.node, &peer.history)
     }
 
-    fn known_as(&self, node: NodeId) -> KnownAs {
-        let (name, is_member) = (self.state.table).read(|table| {
-            let name = table.member_name(node).cloned();
-            (name, table.member(node).is_some())
-        });
-        match name.or_else(|| self.state.peers.heard_name(node)) {
-            Some(name) => KnownAs::Named(name),
-            None if is_member || self.configured.contains(&node) => KnownAs::Unnamed,
-            None => KnownAs::Unknown,
-        }
+    fn name_of(&self, node: NodeId) -> Option<NodeName> {
+        let recorded = self
+            .state
+            .table
+            .read(|table| table.member_name(node).cloned());
+        recorded.or_else(|| self.state.peers.heard_name(node))
     }
 
     fn cluster_version(&self) -> u8 {
@@ -185,10 +179,6 @@ impl NoMembers {
 impl Admission for NoMembers {
     fn admit<'a>(&'a self, _: &'a Contact) -> BoxFuture<'a, Result<(), PeerRejection>> {
         Box::pin(std::future::ready(Err(PeerRejection::NotEnrolled)))
-    }
-
-    fn known_as(&self, _: NodeId) -> KnownAs {
-        KnownAs::Unknown
     }
 
     fn on_contact(&self, _: &Contact) {}

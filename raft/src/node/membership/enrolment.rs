@@ -46,11 +46,8 @@ pub(crate) async fn enrol(
     dir: &mut DataDir,
 ) -> Result<BTreeMap<NodeId, String>, StartError> {
     let newcomer = Newcomer {
-        me: config.node_id,
         name: &config.name,
         seeds: &config.seeds,
-        initial_members: &config.initial_cluster,
-        join: config.join.as_ref(),
         global_prefix: &config.global_prefix,
         waiting: &config.waiting,
         environment,
@@ -61,12 +58,11 @@ pub(crate) async fn enrol(
         failure: Mutex::default(),
         has_failed: Notify::new(),
     };
-    let bootstraps = config.bootstraps;
     let coordinate = async {
         let unfinished = newcomer.dir.lock().plan().cloned();
         let committed = match unfinished {
             Some(plan) => Committed::Plan(plan),
-            None => coordinator::run(&newcomer, bootstraps).await?,
+            None => coordinator::run(&newcomer).await,
         };
         match committed {
             Committed::Plan(plan) => coordinator::announce(&newcomer, &plan).await.map(|()| None),
@@ -75,12 +71,13 @@ pub(crate) async fn enrol(
     };
     let reply = |request| newcomer.reply(request);
     let listener = &mut *config.peer_listener;
-    let (mut restore, mut peers) = (None, BTreeMap::new());
+    let mut restore = None;
+    let mut peers = BTreeMap::new();
     tokio::select! {
         biased;
         ended = coordinate => restore = ended?,
         () = serve_questions(&endpoint, listener, reply, || newcomer.is_member()) => {}
-        joined = join::run(&newcomer, bootstraps) => peers = joined?,
+        joined = join::run(&newcomer) => peers = joined,
         // Ends the other branches, which treat a failed write like a lost race.
         error = newcomer.failed() => return Err(error.into()),
     }

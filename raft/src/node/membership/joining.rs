@@ -4,5 +4,4 @@
 //! the node advertises. So a mistake in either leaves no member behind that nobody can reach.
 
 pub(crate) mod by_name;
-pub(crate) mod by_token;
 mod steps;

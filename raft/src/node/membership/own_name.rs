@@ -1,4 +1,4 @@
-//! Records the name of a member that has none: after an upgrade, a restore, or a join with a token.
+//! Records the name of a member that has none: after a restore, or an upgrade from 0.2.0.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -88,14 +88,12 @@ pub(crate) struct Seeds {
     pub(crate) state: Arc<NodeState>,
     pub(crate) peers: PeerClient,
     pub(crate) own: Arc<LocalMember>,
-    /// The configured seeds. Only a node that has some can be superseded.
+    /// The configured seeds. A drill has none, and is never superseded.
     pub(crate) configured: Vec<String>,
-    /// The addresses of `--join`, which only serve to find members.
-    pub(crate) join: Vec<String>,
 }
 
 impl Seeds {
-    /// Runs the first survey of a node with seeds. Call it before consensus runs, so that a
+    /// Runs the first survey of a node. Call it before consensus runs, so that a
     /// superseded node neither votes nor grants. Such a node marks its data directory at `path`.
     ///
     /// At the first start after a restore (`is_restored`), waits until the seeds allow a new cluster.
@@ -161,7 +159,7 @@ impl Seeds {
 
     /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.
     pub(crate) async fn run(self) {
-        if self.configured.is_empty() && self.join.is_empty() {
+        if self.configured.is_empty() {
             return;
         }
         let mut leader = self.state.leader.subscribe();
@@ -197,12 +195,10 @@ impl Seeds {
 
     /// Surveys the seeds once. Fails if another cluster has superseded this node's cluster.
     async fn survey(&self, is_leaderless: bool) -> Result<(), StopReason> {
-        let mut addresses = [self.configured.as_slice(), &self.join].concat();
-        if !self.configured.is_empty() {
-            // The machine on which the cluster was recovered need not be a seed.
-            let book = &self.peers.endpoint().addresses;
-            addresses.extend(book.nodes().into_iter().filter_map(|node| book.get(node)));
-        }
+        let mut addresses = self.configured.clone();
+        // The machine on which the cluster was recovered need not be a seed.
+        let book = &self.peers.endpoint().addresses;
+        addresses.extend(book.nodes().into_iter().filter_map(|node| book.get(node)));
         let (replies, _) = survey_all(self.peers.endpoint(), &addresses).await;
         let mut members = replies
             .iter()
@@ -211,10 +207,7 @@ impl Seeds {
         for reply in replies {
             match reply.survey.cluster {
                 Some(cluster) if cluster == self.own.cluster => self.learn(reply),
-                Some(_)
-                    if !self.configured.is_empty()
-                        && supersedes(&reply.succession, self.own.cluster, is_leaderless) =>
-                {
+                Some(_) if supersedes(&reply.succession, self.own.cluster, is_leaderless) => {
                     return Err(StopReason::Superseded { by: reply.address });
                 }
                 Some(_) if self.state.log_throttle.allow(0, "foreign seed") => tracing::warn!(

@@ -112,7 +112,7 @@ impl StopReason {
                 "if the same node is running on another machine, keep this clone stopped; otherwise {REPLACE_OR_RESTORE}"
             )),
             Self::Removed => Some(
-                "a removed node's id cannot be reused; to add this machine again, join with an empty --data-dir and a new token"
+                "a removed node's id cannot be reused; to add this machine again, start it with an empty --data-dir, and run `evermind cluster add`"
                     .to_owned(),
             ),
             Self::Superseded { .. } => Some(JOIN_THE_NEWER_CLUSTER.to_owned()),
@@ -191,8 +191,6 @@ pub(crate) struct Resources {
     pub(crate) checkpoints: SharedCheckpoints,
     pub(crate) log: LogStore,
     pub(crate) disk: Arc<dyn Disk>,
-    /// True if the node has seeds, and so can join again after a removal.
-    pub(crate) rejoins: bool,
     /// Keeps the data directory locked until everything else is closed.
     pub(crate) dir: DataDir,
 }
@@ -205,7 +203,7 @@ impl Resources {
         reason: StopReason,
     ) -> StopReason {
         let mark = match reason {
-            StopReason::Removed if self.rejoins => Mark::Removed,
+            StopReason::Removed => Mark::Removed,
             StopReason::Superseded { .. } => Mark::Superseded,
             _ => return reason,
         };

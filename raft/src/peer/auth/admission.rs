@@ -2,11 +2,11 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
+use evermind_lock::names::NodeName;
 use evermind_storage::codec::Unsupported;
 use openraft::base::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::certificate::KnownAs;
 use super::identity::Contact;
 
 /// The reason for rejecting a peer. In the messages, "it" is the rejected node.
@@ -87,10 +87,10 @@ pub trait Admission: Send + Sync + 'static {
         None
     }
 
-    /// Returns this node's record of the id `node`, which decides the certificate that a peer with
-    /// that id needs.
-    fn known_as(&self, _node: NodeId) -> KnownAs {
-        KnownAs::Unnamed
+    /// Returns the name that this node has recorded for the id `node`. The certificate of a peer
+    /// with that id must cover the name.
+    fn name_of(&self, _node: NodeId) -> Option<NodeName> {
+        None
     }
 
     /// Called after a completed handshake.

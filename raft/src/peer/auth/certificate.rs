@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use evermind_lock::command::NodeId;
 use evermind_lock::names::NodeName;
 
 /// The names in a certificate whose chain is verified.
@@ -10,19 +9,6 @@ use evermind_lock::names::NodeName;
 pub struct CertificateNames {
     /// The DNS names, which may be wildcards, and the IP addresses as text.
     pub names: Vec<String>,
-    /// The ids in names of the form `nID.CLUSTER.evermind`, as `evermind tls sign` issues them.
-    pub node_ids: Vec<NodeId>,
-}
-
-/// The record that this node has of a node id.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KnownAs {
-    /// A member with this name.
-    Named(NodeName),
-    /// A member without a name.
-    Unnamed,
-    /// No member, as far as this node has applied the log.
-    Unknown,
 }
 
 impl CertificateNames {
@@ -40,16 +26,11 @@ impl CertificateNames {
         })
     }
 
-    /// Returns `true` if the owner of the certificate may act as `node`, while it advertises the
-    /// peer address `address`.
-    pub(crate) fn is_valid_for(&self, node: NodeId, known: &KnownAs, address: &str) -> bool {
-        self.node_ids.contains(&node)
-            || match known {
-                KnownAs::Named(name) => self.covers(name.as_str()),
-                // A peer chooses the address that it advertises, so this is the weakest evidence.
-                KnownAs::Unnamed => self.node_ids.is_empty() && self.covers(host_of(address)),
-                KnownAs::Unknown => self.covers(host_of(address)),
-            }
+    /// Returns `true` if the owner of the certificate may act as the member with the `recorded`
+    /// name, while it advertises the peer address `address`.
+    pub(crate) fn is_valid_for(&self, recorded: Option<&NodeName>, address: &str) -> bool {
+        // A peer chooses the address that it advertises, so that is the weaker evidence.
+        self.covers(recorded.map_or_else(|| host_of(address), NodeName::as_str))
     }
 }
 
@@ -64,16 +45,15 @@ pub(crate) fn host_of(address: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn certificate(names: &[&str], node_ids: &[NodeId]) -> CertificateNames {
+    fn certificate(names: &[&str]) -> CertificateNames {
         CertificateNames {
             names: names.iter().map(ToString::to_string).collect(),
-            node_ids: node_ids.to_vec(),
         }
     }
 
     #[test]
     fn a_wildcard_covers_one_label_and_no_address() {
-        let names = certificate(&["*.Pods.example", "*.0.0.1", "fd00:0::1", "A"], &[]);
+        let names = certificate(&["*.Pods.example", "*.0.0.1", "fd00:0::1", "A"]);
         for host in ["a.pods.example", "fd00::1", "a"] {
             assert!(names.covers(host), "{host}");
         }
@@ -85,17 +65,14 @@ mod tests {
 
     #[test]
     fn a_recorded_name_counts_and_the_advertised_host_does_not() {
-        let known = KnownAs::Named("a".parse().unwrap());
-        assert!(certificate(&["a"], &[]).is_valid_for(1, &known, "b:1"));
-        assert!(!certificate(&["b"], &[]).is_valid_for(1, &known, "b:1"));
-        assert!(certificate(&["b"], &[1]).is_valid_for(1, &known, "b:1"));
+        let name = "a".parse().unwrap();
+        assert!(certificate(&["a"]).is_valid_for(Some(&name), "b:1"));
+        assert!(!certificate(&["b"]).is_valid_for(Some(&name), "b:1"));
     }
 
     #[test]
-    fn a_certificate_for_another_id_does_not_pass_as_an_unnamed_member() {
-        assert!(certificate(&["b"], &[]).is_valid_for(1, &KnownAs::Unnamed, "b:1"));
-        assert!(!certificate(&["b"], &[]).is_valid_for(1, &KnownAs::Unnamed, "a:1"));
-        assert!(!certificate(&["b"], &[2]).is_valid_for(1, &KnownAs::Unnamed, "b:1"));
-        assert!(certificate(&["b"], &[2]).is_valid_for(4, &KnownAs::Unknown, "b:1"));
+    fn the_advertised_host_counts_for_a_member_without_a_name() {
+        assert!(certificate(&["b"]).is_valid_for(None, "b:1"));
+        assert!(!certificate(&["b"]).is_valid_for(None, "a:1"));
     }
 }

@@ -84,11 +84,8 @@ pub struct Contact {
 impl Contact {
     /// Returns `true` if the peer's certificate covers `host`, or the connection has no TLS.
     pub(crate) fn is_certified_as(&self, host: &str) -> bool {
-        (self.certificate.as_ref()).is_none_or(|certificate| certificate.covers(host))
-    }
-
-    /// Returns `true` if the peer's certificate was issued for node ids.
-    pub(crate) fn is_certified_by_id(&self) -> bool {
-        (self.certificate.as_ref()).is_some_and(|certificate| !certificate.node_ids.is_empty())
+        self.certificate
+            .as_ref()
+            .is_none_or(|certificate| certificate.covers(host))
     }
 }

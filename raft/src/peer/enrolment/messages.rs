@@ -2,12 +2,9 @@
 
 use evermind_lock::command::NodeId;
 use evermind_lock::lineage::Lineage;
-use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_storage::data_dir::{BootstrapPlan, ClusterId};
 use serde::{Deserialize, Serialize};
-
-use crate::peer::auth::join_token::{JoinToken, Replaces};
 
 /// A survey, bootstrap or join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,22 +24,10 @@ pub enum EnrolRequest {
         /// The id of the receiving node.
         node: NodeId,
     },
-    /// A node requests to join the cluster.
-    Join {
-        /// The join token that authorises the node.
-        token: JoinToken,
-        /// The role that the node requests: voter or learner.
-        role: Role,
-    },
-    /// A join request whose token specifies the member to replace. Needs cluster version 2.
-    JoinReplacing {
-        /// The join token that authorises the node.
-        token: JoinToken,
-        /// The role that the node requests: voter or learner.
-        role: Role,
-        /// The member to replace. A separate field, because serialising `token` omits this value.
-        replaces: Replaces,
-    },
+    /// Retired: a join with a token. Keeps the tags of the later variants.
+    RetiredJoin,
+    /// Retired: a join with a token that names the member to replace.
+    RetiredJoinReplacing,
     /// Requests the receiver's [`Survey`]. Release 0.1.0 cannot decode this or any later request.
     Survey,
     /// Makes the receiver a member, once all initial members have accepted the cluster id.
@@ -85,6 +70,19 @@ pub enum EnrolReply {
     FullSurvey(Survey, Succession),
 }
 
+impl EnrolReply {
+    /// Returns the refusal of a bootstrap by a node that has a cluster. A coordinator of release
+    /// 0.2.0 recognises the text.
+    pub(crate) fn has_cluster() -> Self {
+        Self::Refused("it already belongs to a cluster".to_owned())
+    }
+
+    /// Returns the refusal of a request that this release no longer serves.
+    pub(crate) fn retired() -> Self {
+        Self::Refused("this release does not support the request".to_owned())
+    }
+}
+
 /// A node's description of itself and its cluster. It comes from local state, which may be stale.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
@@ -120,4 +118,17 @@ pub struct Succession {
     pub lineage: Lineage,
     /// True if the node is the leader or hears from one.
     pub has_leader: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use evermind_storage::codec::encode;
+
+    use super::*;
+
+    #[test]
+    fn the_requests_after_the_retired_ones_keep_their_tags() {
+        assert_eq!(encode(&EnrolRequest::Survey), [1, 4]);
+        assert_eq!(encode(&EnrolRequest::FullSurvey), [1, 7]);
+    }
 }

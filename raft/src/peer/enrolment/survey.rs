@@ -116,10 +116,7 @@ async fn survey_one(
     };
     let host = host_of(address);
     let name = survey.name.as_ref().map_or(host, NodeName::as_str);
-    if !(contact.is_certified_as(name)
-        || contact.is_certified_as(host)
-        || contact.is_certified_by_id())
-    {
+    if !(contact.is_certified_as(name) || contact.is_certified_as(host)) {
         return Err(SurveyError::Certificate(name.to_owned()));
     }
     Ok(Surveyed {

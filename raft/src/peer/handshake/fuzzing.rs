@@ -99,6 +99,7 @@ async fn complete(
         history: DiskHistory::default(),
         info: NodeInfo {
             cluster_version: CLUSTER_VERSION_MAX,
+            peer: "host:1".to_owned(),
             ..NodeInfo::default()
         },
         secret: Some(Secret::new(*b"secret")),
@@ -111,8 +112,7 @@ async fn complete(
         session: binding.map(|binding| SecureSession {
             binding,
             certificate: CertificateNames {
-                names: Vec::new(),
-                node_ids: vec![1, 2],
+                names: vec!["host".to_owned()],
             },
         }),
         reader: &mut FrameReader::new(reader, HANDSHAKE_FRAME_BYTES_MAX),

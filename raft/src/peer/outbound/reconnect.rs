@@ -8,7 +8,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{OutboundProtocol, connect};
-use crate::peer::auth::certificate::KnownAs;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 use crate::peer::task::Task;
@@ -103,10 +102,10 @@ async fn run<P: OutboundProtocol>(
             Err(error) => error.to_string().into(),
         };
         if started.elapsed() >= START_TOGETHER && endpoint.log_throttle.allow(node, UNREACHABLE) {
-            let name = match endpoint.admission.known_as(node) {
-                KnownAs::Named(name) => Some(tracing::field::display(name)),
-                KnownAs::Unnamed | KnownAs::Unknown => None,
-            };
+            let name = endpoint
+                .admission
+                .name_of(node)
+                .map(tracing::field::display);
             tracing::warn!(node, name, %reason, "cannot reach peer");
         }
         state.send_replace(State::Down(reason));

@@ -38,12 +38,6 @@ fn a_node_listens_everywhere_unless_it_advertises_loopback() {
             Some("127.0.0.3:7610"),
             "127.0.0.3",
         ),
-        // Seeds do not open a node with the deprecated flags to other machines.
-        (
-            "--seeds a --node-id 1 --initial-cluster 1=b:1",
-            Some("b:1"),
-            "127.0.0.1",
-        ),
     ] {
         let config = config(flags).unwrap();
         assert_eq!(
@@ -71,8 +65,6 @@ fn certificate_files_override_the_ca_key() {
 fn wrong_settings_are_named_and_no_secret_is_printed() {
     for (flags, expected) in [
         ("", "--seeds is required"),
-        ("--seeds a --found", "--found has no effect"),
-        ("--seeds a --learner", "--learner has no effect"),
         ("--seeds a --name a:1", "--name must be"),
         ("--seeds a --advertise-peer https://a", "--advertise-peer"),
         ("--seeds a --admin-token-hash SECRET", "--admin-token-hash"),

@@ -35,10 +35,7 @@ fn authority(
 fn files(dir: &TempDir, days: [i64; 3], usages: &[ExtendedKeyUsagePurpose]) -> Files {
     let (root, issuer) = authority("root", days[0], None);
     let (intermediate, issuer) = authority("intermediate", days[1], Some(&issuer));
-    let (mut node, key) = (
-        params("n1.test.evermind", days[2]),
-        KeyPair::generate().unwrap(),
-    );
+    let (mut node, key) = (params("a.example", days[2]), KeyPair::generate().unwrap());
     node.extended_key_usages = usages.to_vec();
     let write = |name: &str, text: String| {
         let path = dir.path().join(name);
@@ -61,7 +58,7 @@ fn a_chain_expires_with_its_first_certificate_including_the_ca() {
     for (days, subject) in [
         ([9, 90, 90], "root"),
         ([90, 9, 90], "intermediate"),
-        ([90, 90, 9], "n1.test.evermind"),
+        ([90, 90, 9], "a.example"),
     ] {
         let credentials = Credentials::open(Source::Files(files(&dir, days, &[]))).unwrap();
         let first = credentials.current().chain.first_to_expire().clone();

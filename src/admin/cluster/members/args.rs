@@ -31,8 +31,7 @@ pub(crate) enum Command {
     },
     /// Remove a node from the cluster
     ///
-    /// The node sets its data aside, and waits until its name is admitted again. A node that was
-    /// started without seeds exits with code 78.
+    /// The node sets its data aside, and waits until its name is admitted again.
     #[command(verbatim_doc_comment)]
     Remove {
         #[arg(help = NODE)]

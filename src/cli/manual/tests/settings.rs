@@ -6,7 +6,7 @@ use super::help_text::{Flag, arguments};
 use super::markdown::table;
 
 /// The first setting of each topic, in the order of their declaration.
-const TOPICS: [(&str, &str); 8] = [
+const TOPICS: [(&str, &str); 7] = [
     ("seeds", "Node and addresses"),
     ("region", "Regions, leadership and automation"),
     ("cluster-secret", "Cluster secret and TLS"),
@@ -14,7 +14,6 @@ const TOPICS: [(&str, &str); 8] = [
     ("rate-limit", "Client requests"),
     ("backup-dir", "Scheduled backups"),
     ("worker-threads", "Threads and logging"),
-    ("node-id", "Deprecated settings"),
 ];
 
 pub(super) fn page(cli: &Command) -> Vec<String> {

@@ -130,7 +130,8 @@ async fn a_restored_directory_is_that_of_a_member() {
     let path = dir.path().join("data");
     let node = restore::write(&path, old_state(300).await, NEW, event()).await;
     let node = node.unwrap();
-    let opened = DataDir::open(&RealDisk, &path, Some(node), 1, 1, None).unwrap();
+    let opened = DataDir::open(&RealDisk, &path, 1, 1, None).unwrap();
+    assert_eq!(opened.node(), node);
     assert_eq!(opened.enrolment().settled(), Some(NEW.id));
     assert_eq!((opened.disk_id(), opened.incarnation()), (NEW.disk, 1));
     assert!(!opened.is_fresh(), "a missing log would be noticed");
@@ -157,7 +158,7 @@ async fn an_interrupted_restore_is_refused_until_the_directory_is_empty() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     DataDir::begin_restore(&RealDisk, path).unwrap();
-    let started = DataDir::open(&RealDisk, path, Some(1), 1, 1, None);
+    let started = DataDir::open(&RealDisk, path, 1, 1, None);
     let restored = restore::write(path, old_state(10).await, NEW, event()).await;
     for refused in [
         started.map(drop).unwrap_err(),
@@ -177,7 +178,7 @@ async fn an_interrupted_restore_is_refused_until_the_directory_is_empty() {
 #[tokio::test]
 async fn an_interrupted_restore_into_a_waiting_node_leaves_it_empty() {
     fn open(disk: &SimDisk) -> DataDir {
-        DataDir::open(disk, "/data".as_ref(), None, 1, 1, None).unwrap()
+        DataDir::open(disk, "/data".as_ref(), 1, 1, None).unwrap()
     }
     /// Cuts the power of a copy. Returns `true` if the restore is complete, and `false` if undone.
     fn is_restored(disk: &SimDisk, seed: u64) -> bool {

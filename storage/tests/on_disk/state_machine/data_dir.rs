@@ -10,7 +10,7 @@ use evermind_storage::disk::{Disk, DiskFile, RealDisk};
 const CLUSTER: Enrolment = Enrolment::Member([7; 16]);
 
 fn open(path: &Path) -> Result<DataDir, DataDirError> {
-    DataDir::open(&RealDisk, path, Some(1), 42, 1, None)
+    DataDir::open(&RealDisk, path, 42, 1, None)
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn the_first_start_creates_it_and_every_start_is_counted() {
     assert_eq!((first.incarnation(), first.disk_id()), (1, 42));
     assert!(first.log().is_dir() && first.snapshot().is_dir());
     // Never marked as initialized: the log may not exist yet.
-    let again = DataDir::open(&RealDisk, &path, Some(1), 43, 1, None);
+    let again = DataDir::open(&RealDisk, &path, 43, 1, None);
     let mut again = again.unwrap();
     assert!(again.is_fresh());
     assert_eq!((again.incarnation(), again.disk_id()), (2, 42));
@@ -59,33 +59,11 @@ fn a_node_never_leaves_its_cluster() {
 }
 
 #[test]
-fn the_directory_of_another_node_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    open(dir.path())
-        .unwrap()
-        .enrol(&RealDisk, 1, CLUSTER)
-        .unwrap();
-    let refused = DataDir::open(&RealDisk, dir.path(), Some(2), 42, 1, None).unwrap_err();
-    assert!(matches!(
-        refused,
-        DataDirError::OtherNode {
-            found: 1,
-            wanted: 2,
-            ..
-        }
-    ));
-    assert!(refused.hint().unwrap().contains("--node-id 1"));
-    // A node that has joined has no id in its settings. A refused start does not count.
-    let joined = DataDir::open(&RealDisk, dir.path(), None, 42, 1, None).unwrap();
-    assert_eq!((joined.node(), joined.incarnation()), (1, 2));
-}
-
-#[test]
 fn two_processes_cannot_share_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
     let lock = DirLock::take(&path).unwrap();
-    let held = DataDir::open(&RealDisk, &path, Some(1), 42, 1, Some(lock)).unwrap();
+    let held = DataDir::open(&RealDisk, &path, 42, 1, Some(lock)).unwrap();
     let refused = DirLock::take(&path).unwrap_err();
     assert!(matches!(refused, DataDirError::InUse { .. }));
     assert!(refused.hint().is_some());
@@ -98,7 +76,7 @@ fn an_unwritable_subdirectory_is_reported_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
     let lock = DirLock::take(&path).unwrap();
-    drop(DataDir::open(&RealDisk, &path, Some(1), 42, 1, Some(lock)).unwrap());
+    drop(DataDir::open(&RealDisk, &path, 42, 1, Some(lock)).unwrap());
     // Not even the superuser can open a plain file as a directory.
     let snapshot = path.join("snapshot");
     std::fs::remove_dir(&snapshot).unwrap();
@@ -224,6 +202,6 @@ impl Disk for Volume {
 fn only_directories_on_the_file_system_of_the_data_are_synced() {
     let dir = tempfile::tempdir().unwrap();
     let volume = Volume(dir.path().into());
-    DataDir::open(&volume, &dir.path().join("a/node"), Some(1), 42, 1, None).unwrap();
+    DataDir::open(&volume, &dir.path().join("a/node"), 42, 1, None).unwrap();
     DataDir::begin_restore(&volume, &dir.path().join("restored")).unwrap();
 }

@@ -14,7 +14,7 @@ const DIR: &str = "/data";
 /// Does what a starting node does. A new directory gets the id `disk_id`.
 fn start(disk: &SimDisk, disk_id: u128) -> Result<DataDir, DataDirError> {
     Mark::apply_all(disk, DIR.as_ref(), || Ok(()))?;
-    DataDir::open(disk, DIR.as_ref(), None, disk_id, 1, None)
+    DataDir::open(disk, DIR.as_ref(), disk_id, 1, None)
 }
 
 fn member(cluster: u8, name: &str) -> LocalMember {

@@ -57,7 +57,7 @@ impl World {
                 1 => Enrolment::Bootstrapping(cluster),
                 _ => Enrolment::Member(cluster),
             };
-            let dir = DataDir::open(&disk, path, Some(id), disk_id, start, None);
+            let dir = DataDir::open(&disk, path, disk_id, start, None);
             let enrolled = dir.and_then(|mut dir| dir.enrol(&disk, id, enrolment));
             enrolled.expect("an empty disk without faults");
         }

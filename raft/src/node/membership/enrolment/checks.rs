@@ -16,16 +16,6 @@ use crate::peer::Surveyed;
 /// The clocks of the initial members must differ by less than this.
 const SKEW_MS_MAX: u64 = 60_000;
 
-/// The source of the initial members.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Listed {
-    /// A [`BootstrapRequest`]. Members are identified by name.
-    ByRequest,
-    /// `--initial-cluster`. Members are identified by id, and may share a host, or be listed under
-    /// an address that they do not advertise.
-    ByFlag,
-}
-
 /// Validates a request, and assigns the ids in the order of its list.
 pub(super) fn numbered(
     request: &BootstrapRequest,
@@ -58,7 +48,6 @@ pub(super) fn numbered(
 /// Checks the surveys of the initial members, and returns their entries in the plan.
 pub(super) fn planned(
     members: &BTreeMap<NodeId, Surveyed>,
-    listed: Listed,
 ) -> Result<Vec<PlannedMember>, BootstrapError> {
     let plan = |(node, member): (&NodeId, &Surveyed)| {
         let misconfigured = |why| BootstrapError::Misconfigured {
@@ -67,8 +56,9 @@ pub(super) fn planned(
         };
         let others = members.iter().filter(|(other, _)| *other != node);
         let others: Vec<_> = others.map(|(_, other)| other).collect();
-        let (disk, peer) = (member.contact.history.disk, &member.contact.info.peer);
-        if listed == Listed::ByRequest && !peer.eq_ignore_ascii_case(&member.address) {
+        let disk = member.contact.history.disk;
+        let peer = &member.contact.info.peer;
+        if !peer.eq_ignore_ascii_case(&member.address) {
             return Err(misconfigured(format!("it advertises {peer}")));
         }
         if let Some(twin) = others.iter().find(|o| o.contact.history.disk == disk) {
@@ -83,14 +73,12 @@ pub(super) fn planned(
                 "it runs the older release {version}"
             )));
         };
-        let name = match unusable(name, member, &others) {
-            None => Some(name.clone()),
-            Some(_) if listed == Listed::ByFlag => None,
-            Some(why) => return Err(misconfigured(why)),
-        };
+        if let Some(why) = unusable(name, member, &others) {
+            return Err(misconfigured(why));
+        }
         Ok(PlannedMember {
             node: *node,
-            name,
+            name: Some(name.clone()),
             peer: peer.clone(),
             disk,
         })
@@ -100,7 +88,10 @@ pub(super) fn planned(
 
 /// Returns the reason why `name` cannot be recorded for `member`, if any.
 fn unusable(name: &NodeName, member: &Surveyed, others: &[&Surveyed]) -> Option<String> {
-    if let Some(twin) = (others.iter()).find(|other| other.survey.name == member.survey.name) {
+    if let Some(twin) = others
+        .iter()
+        .find(|other| other.survey.name == member.survey.name)
+    {
         return Some(format!(
             "its name, {name}, is also the name of {}",
             twin.address

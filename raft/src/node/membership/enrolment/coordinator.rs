@@ -22,12 +22,12 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, sleep_until};
 
 use super::backup::Restore;
-use super::checks::{self, Listed};
+use super::checks;
 use super::error::BootstrapError;
 use super::initial_members::survey_members;
 use super::newcomer::Newcomer;
 use super::waiting::BootstrapRequest;
-use crate::node::lifecycle::config::{HAS_CLUSTER, StartError};
+use crate::node::lifecycle::config::StartError;
 use crate::node::membership::succession;
 use crate::peer::{EnrolReply, EnrolRequest, Surveyed, ask};
 
@@ -44,67 +44,23 @@ pub(super) enum Committed {
     Backup(Box<Restore>),
 }
 
-/// Runs bootstraps until one commits: on the operator's request, or because of `--found`.
-pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Committed, StartError> {
-    let requested = async {
-        let mut requests = node.waiting.requests();
-        while let Some((request, failed)) = requests.recv().await {
-            if failed.is_closed() {
-                continue;
-            }
-            let attempted = match checks::numbered(&request, &node.endpoint.identity.info.peer) {
-                Ok(members) => attempt(node, &members, Listed::ByRequest, request).await,
-                Err(error) => Err(error),
-            };
-            match attempted {
-                Ok(committed) => return committed,
-                Err(error) => drop(failed.send(error)),
-            }
+/// Runs the bootstraps that the operator requests, until one commits.
+pub(super) async fn run(node: &Newcomer<'_>) -> Committed {
+    let mut requests = node.waiting.requests();
+    while let Some((request, failed)) = requests.recv().await {
+        if failed.is_closed() {
+            continue;
         }
-        pending().await
-    };
-    tokio::select! {
-        biased;
-        committed = requested => Ok(committed),
-        committed = by_flag(node), if bootstraps => committed,
-    }
-}
-
-/// Bootstraps the members of `--initial-cluster`, as soon as all of them respond.
-async fn by_flag(node: &Newcomer<'_>) -> Result<Committed, StartError> {
-    let members = node.initial_members;
-    let id_at = |address: &str| members.keys().copied().find(|id| members[id] == address);
-    let refused = |address: &str, why: &str| match id_at(address) {
-        Some(id) => StartError::NotBootstrapped {
-            node: id,
-            why: why.to_owned(),
-        },
-        None => StartError::HasCluster {
-            by: node.nobody.claimed_by().unwrap_or_default(),
-        },
-    };
-    loop {
-        let request = BootstrapRequest::default();
-        let error = match attempt(node, members, Listed::ByFlag, request).await {
-            Ok(committed) => return Ok(committed),
-            Err(error) => error,
+        let attempted = match checks::numbered(&request, &node.endpoint.identity.info.peer) {
+            Ok(members) => attempt(node, &members, request).await,
+            Err(error) => Err(error),
         };
-        match &error {
-            // A node with seeds joins that cluster instead.
-            BootstrapError::HasCluster { .. } if !node.seeds.is_empty() => return pending().await,
-            // Otherwise another coordinator may have committed, and is about to send its plan.
-            BootstrapError::HasCluster { address } if node.enrolment() == Enrolment::None => {
-                return Err(refused(address, HAS_CLUSTER));
-            }
-            BootstrapError::Misconfigured { address, why } => return Err(refused(address, why)),
-            BootstrapError::Unreachable { address, why } => {
-                wait_for(node, id_at(address).unwrap_or_default(), address, why);
-            }
-            BootstrapError::Busy => {}
-            _ => (node.waiting).set_reason(format!("{error}; hint: {}", error.hint())),
+        match attempted {
+            Ok(committed) => return committed,
+            Err(error) => drop(failed.send(error)),
         }
-        sleep(RETRY_AFTER).await;
     }
+    pending().await
 }
 
 fn wait_for(node: &Newcomer<'_>, id: NodeId, address: &str, why: &str) {
@@ -115,19 +71,17 @@ fn wait_for(node: &Newcomer<'_>, id: NodeId, address: &str, why: &str) {
 async fn attempt(
     node: &Newcomer<'_>,
     members: &BTreeMap<NodeId, String>,
-    listed: Listed,
     request: BootstrapRequest,
 ) -> Result<Committed, BootstrapError> {
     // 1. Survey and check. A single member has nobody to ask, and may have lost its disk.
     if members.len() == 1 {
         sleep_until(node.alone_from).await;
     }
-    let surveyed = survey_members(node, members, listed).await?;
-    let planned = checks::planned(&surveyed, listed)?;
+    let surveyed = survey_members(node, members).await?;
+    let planned = checks::planned(&surveyed)?;
     let own_start = node.endpoint.identity.history.start;
     let is_own = |member: &&Surveyed| member.contact.history.start == own_start;
-    let has_say = |member: &&Surveyed| listed == Listed::ByRequest || is_own(member);
-    checks::clocks(surveyed.values().filter(has_say))?;
+    checks::clocks(surveyed.values())?;
     let now_ms = node.environment.clocks.wall_ms();
     let first_token = checks::first_token(0, 0, now_ms)?;
     evermind_lock::mutant!(TokensFromOne: let first_token = 1);
@@ -180,7 +134,8 @@ async fn propose(
     id: NodeId,
     member: &Surveyed,
 ) -> Result<(), BootstrapError> {
-    let (cluster, address) = (plan.cluster, member.address.clone());
+    let cluster = plan.cluster;
+    let address = member.address.clone();
     let request = EnrolRequest::Propose { cluster, node: id };
     match ask(node.endpoint, &address, &request, REPLY_WITHIN).await {
         // The survey is outdated.
@@ -188,9 +143,7 @@ async fn propose(
             Err(BootstrapError::Busy)
         }
         Ok((_, EnrolReply::Accepted)) => Ok(()),
-        Ok((_, EnrolReply::Refused(why))) if why != HAS_CLUSTER => {
-            Err(BootstrapError::Misconfigured { address, why })
-        }
+        // The member has a cluster by now, which the next survey reports, or cannot write.
         Ok(_) => Err(BootstrapError::Busy),
         Err(error) => {
             let why = error.to_string();
@@ -203,14 +156,10 @@ async fn propose(
 pub(super) async fn announce(node: &Newcomer<'_>, plan: &BootstrapPlan) -> Result<(), StartError> {
     let request = EnrolRequest::Commit(plan.clone());
     let own_disk = node.endpoint.identity.history.disk;
-    // With seeds, a minority that has lost its disks since step 2 can join as its own replacement.
-    let mut spare = if node.seeds.is_empty() {
-        0
-    } else {
-        (plan.members.len() - 1) / 2
-    };
+    // A minority that has lost its disks since step 2 can join as its own replacement.
+    let mut spare = (plan.members.len() - 1) / 2;
     for member in plan.members.iter().filter(|member| member.disk != own_disk) {
-        let address = (node.initial_members.get(&member.node)).unwrap_or(&member.peer);
+        let address = &member.peer;
         loop {
             let why = match ask(node.endpoint, address, &request, REPLY_WITHIN).await {
                 Ok((_, EnrolReply::Accepted)) => break,
@@ -230,7 +179,10 @@ pub(super) async fn announce(node: &Newcomer<'_>, plan: &BootstrapPlan) -> Resul
             sleep(RETRY_AFTER).await;
         }
     }
-    let (nodes, first_token) = (plan.members.len(), plan.first_token);
-    tracing::info!(nodes, first_token, "bootstrapped the cluster");
+    tracing::info!(
+        nodes = plan.members.len(),
+        first_token = plan.first_token,
+        "bootstrapped the cluster"
+    );
     Ok(())
 }

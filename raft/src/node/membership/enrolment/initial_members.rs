@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use evermind_lock::command::NodeId;
 use futures_util::future::join_all;
 
-use super::checks::Listed;
 use super::error::BootstrapError;
 use super::newcomer::Newcomer;
 use crate::peer::{Contact, Succession, SurveyError, Surveyed, survey};
@@ -14,15 +13,11 @@ use crate::peer::{Contact, Succession, SurveyError, Surveyed, survey};
 pub(super) async fn survey_members(
     node: &Newcomer<'_>,
     members: &BTreeMap<NodeId, String>,
-    listed: Listed,
 ) -> Result<BTreeMap<NodeId, Surveyed>, BootstrapError> {
-    let (endpoint, own) = (node.endpoint, &node.endpoint.identity);
-    let surveys = members.iter().map(|(id, address)| async move {
-        let is_own = match listed {
-            Listed::ByRequest => address.eq_ignore_ascii_case(&own.info.peer),
-            Listed::ByFlag => node.me == Some(*id),
-        };
-        if !is_own {
+    let endpoint = node.endpoint;
+    let own = &endpoint.identity;
+    let surveys = members.values().map(|address| async move {
+        if !address.eq_ignore_ascii_case(&own.info.peer) {
             return survey(endpoint, address).await;
         }
         let contact = Contact {

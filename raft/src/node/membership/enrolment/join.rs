@@ -1,4 +1,4 @@
-//! An empty node's attempts to join a running cluster: under its name, or with a token.
+//! An empty node's attempts to join a running cluster under its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -9,35 +9,20 @@ use evermind_storage::data_dir::{ClusterId, Enrolment};
 use tokio::time::sleep;
 
 use super::newcomer::Newcomer;
-use crate::node::lifecycle::config::{JoinConfig, StartError};
-use crate::peer::{EnrolReply, EnrolRequest, JoinToken, Replaces, ask, survey, survey_all};
+use crate::peer::{EnrolReply, EnrolRequest, ask, survey_all};
 
 /// Timeout of a join request. Long, because the contacted member may have to wait for an election.
 const JOIN_WITHIN: Duration = Duration::from_secs(12);
 
-/// The pause between two attempts. With seeds it doubles, up to [`PAUSE_MAX`].
+/// The pause between two attempts. It doubles, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-
-/// The nodes of a new cluster do not start at the same moment, so a shorter wait is not logged.
-const LOG_AFTER: Duration = Duration::from_secs(5);
 
 /// The addresses of the other members.
 type Peers = BTreeMap<NodeId, String>;
 
-/// Joins a cluster. Never returns if there is none to join. Only a node without seeds gives up.
-pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Peers, StartError> {
-    if let Some(join) = node.join
-        && let Some(token) = join.token
-    {
-        match with_token(node, join, token).await {
-            Err(error) if !node.seeds.is_empty() => node.waiting.set_reason(error.to_string()),
-            ended => return ended,
-        }
-    }
-    if node.seeds.is_empty() {
-        return without_seeds(node, bootstraps).await;
-    }
+/// Joins a cluster. Never returns if there is none to join.
+pub(super) async fn run(node: &Newcomer<'_>) -> Peers {
     // Without a majority, the first request to join lasts until its timeout.
     node.waiting.set_usual_reason(format!(
         "the data directory of {} is empty, and its seeds have not answered yet; a join needs a majority of the voters",
@@ -46,7 +31,7 @@ pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Peers, 
     let mut pause = PAUSE_MIN;
     while node.enrolment().settled().is_none() {
         if let Some(peers) = by_name(node).await {
-            return Ok(peers);
+            return peers;
         }
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
@@ -54,24 +39,11 @@ pub(super) async fn run(node: &Newcomer<'_>, bootstraps: bool) -> Result<Peers, 
     pending().await
 }
 
-async fn without_seeds<T>(node: &Newcomer<'_>, bootstraps: bool) -> T {
-    loop {
-        sleep(LOG_AFTER).await;
-        if !bootstraps && node.enrolment().settled().is_none() {
-            node.waiting.set_reason(
-                "this node's data directory is empty, and it belongs to no cluster; hint: for a new cluster, start \
-                 one of its nodes with --found; to join a cluster, or to replace a node that lost its disk, get a \
-                 token with `evermind cluster token`, and start this node with --join and --join-token-file"
-                    .to_owned(),
-            );
-        }
-    }
-}
-
 /// Surveys the seeds once, and joins if they name one cluster that admits this node's name.
 /// Otherwise reports the reason.
 async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
-    let (name, waiting) = (node.name, node.waiting);
+    let name = node.name;
+    let waiting = node.waiting;
     let (mut seeds, failures) = survey_all(node.endpoint, node.seeds).await;
     seeds.retain(|seed| seed.survey.cluster.is_some());
     let clusters: BTreeSet<_> = seeds.iter().filter_map(|s| s.survey.cluster).collect();
@@ -126,47 +98,14 @@ async fn by_name(node: &Newcomer<'_>) -> Option<Peers> {
     for seed in seeds {
         let why = match ask_to_join(node, &seed.target, &request).await {
             Ok(joined) => return Some(record(node, joined, seed.survey.first_token).await),
-            Err(NotJoined::Refused(why) | NotJoined::NotNow(why)) => why,
+            Err(why) => why,
         };
-        waiting.set_reason(not_yet(&seed.address, &why));
+        waiting.set_reason(format!(
+            "cannot join the cluster yet through {}: {why}",
+            seed.address
+        ));
     }
     None
-}
-
-async fn with_token(
-    node: &Newcomer<'_>,
-    join: &JoinConfig,
-    token: JoinToken,
-) -> Result<Peers, StartError> {
-    let role = join.role;
-    let request = match token.replaces() {
-        Replaces::ByAddress => EnrolRequest::Join { token, role },
-        replaces => EnrolRequest::JoinReplacing {
-            token,
-            role,
-            replaces,
-        },
-    };
-    loop {
-        for address in &join.members {
-            match ask_to_join(node, address, &request).await {
-                Ok(joined) => {
-                    let replies = survey(node.endpoint, address).await.unwrap_or_default();
-                    let surveys = replies.iter().map(|reply| &reply.survey);
-                    let own = surveys.filter(|survey| survey.cluster == Some(joined.cluster));
-                    let first_token = own.map(|survey| survey.first_token).max();
-                    return Ok(record(node, joined, first_token.unwrap_or_default()).await);
-                }
-                Err(NotJoined::Refused(why)) => return Err(StartError::NotJoined { why }),
-                Err(NotJoined::NotNow(why)) => node.waiting.set_reason(not_yet(address, &why)),
-            }
-        }
-        sleep(PAUSE_MIN).await;
-    }
-}
-
-fn not_yet(address: &str, why: &str) -> String {
-    format!("cannot join the cluster yet through {address}: {why}")
 }
 
 struct Joined {
@@ -175,18 +114,13 @@ struct Joined {
     peers: Peers,
 }
 
-enum NotJoined {
-    Refused(String),
-    NotNow(String),
-}
-
 async fn ask_to_join(
     node: &Newcomer<'_>,
     address: &str,
     request: &EnrolRequest,
-) -> Result<Joined, NotJoined> {
+) -> Result<Joined, String> {
     let asked = ask(node.endpoint, address, request, JOIN_WITHIN).await;
-    let (_, reply) = asked.map_err(|error| NotJoined::NotNow(error.to_string()))?;
+    let (_, reply) = asked.map_err(|error| error.to_string())?;
     match reply {
         EnrolReply::Joined {
             cluster,
@@ -197,9 +131,8 @@ async fn ask_to_join(
             id,
             peers: peers.into_iter().collect(),
         }),
-        EnrolReply::Refused(why) => Err(NotJoined::Refused(why)),
-        EnrolReply::NotNow(why) => Err(NotJoined::NotNow(why)),
-        _ => Err(NotJoined::NotNow("unexpected reply".to_owned())),
+        EnrolReply::Refused(why) | EnrolReply::NotNow(why) => Err(why),
+        _ => Err("unexpected reply".to_owned()),
     }
 }
 

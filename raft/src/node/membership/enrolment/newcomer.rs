@@ -1,7 +1,5 @@
 //! A node without a cluster: its durable steps, and its replies to other nodes.
 
-use std::collections::BTreeMap;
-
 use evermind_lock::command::NodeId;
 use evermind_lock::names::NodeName;
 use evermind_storage::data_dir::{
@@ -12,17 +10,13 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::waiting::Waiting;
-use crate::node::lifecycle::config::{Environment, HAS_CLUSTER, JoinConfig};
+use crate::node::lifecycle::config::Environment;
 use crate::node::membership::admission::NoMembers;
 use crate::peer::{EnrolReply, EnrolRequest, PeerEndpoint, Succession, Survey};
 
 pub(super) struct Newcomer<'a> {
-    /// The configured node id, if any.
-    pub(super) me: Option<NodeId>,
     pub(super) name: &'a NodeName,
     pub(super) seeds: &'a [String],
-    pub(super) initial_members: &'a BTreeMap<NodeId, String>,
-    pub(super) join: Option<&'a JoinConfig>,
     pub(super) global_prefix: &'a str,
     pub(super) waiting: &'a Waiting,
     pub(super) environment: &'a Environment,
@@ -63,8 +57,7 @@ impl Newcomer<'_> {
     /// Durably accepts a proposal, in place of any earlier one. Returns `false` if the node has a
     /// cluster or the write fails. Blocks.
     pub(super) fn accept(&self, cluster: ClusterId) -> bool {
-        let (disk, me) = (&*self.environment.disk, self.me.unwrap_or_default());
-        self.write(|dir| dir.enrol(disk, me, Enrolment::Proposed(cluster)))
+        self.write(|dir| dir.enrol(&*self.environment.disk, 0, Enrolment::Proposed(cluster)))
     }
 
     /// Durably records the node's id and cluster. Returns `false` if the node has a cluster or the
@@ -79,7 +72,8 @@ impl Newcomer<'_> {
     }
 
     fn write(&self, change: impl FnOnce(&mut DataDir) -> Result<(), DataDirError>) -> bool {
-        let (mut dir, mut failure) = (self.dir.lock(), self.failure.lock());
+        let mut dir = self.dir.lock();
+        let mut failure = self.failure.lock();
         // After a failed write, the disk may hold either version.
         if dir.enrolment().settled().is_some() || failure.is_some() {
             return false;
@@ -123,21 +117,18 @@ impl Newcomer<'_> {
 
     /// Replies to another node's request. May block on a write to the data directory.
     pub(super) fn reply(&self, request: EnrolRequest) -> EnrolReply {
-        let refused = |why: &str| EnrolReply::Refused(why.to_owned());
         let cluster = match &request {
             EnrolRequest::Survey => return EnrolReply::Survey(self.survey()),
             EnrolRequest::FullSurvey => {
                 return EnrolReply::FullSurvey(self.survey(), Succession::default());
             }
-            EnrolRequest::Join { .. }
-            | EnrolRequest::JoinReplacing { .. }
-            | EnrolRequest::JoinByName { .. } => {
+            EnrolRequest::RetiredJoin | EnrolRequest::RetiredJoinReplacing => {
+                return EnrolReply::retired();
+            }
+            EnrolRequest::JoinByName { .. } => {
                 return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());
             }
-            EnrolRequest::Propose { cluster, node } | EnrolRequest::Bootstrap { cluster, node } => {
-                if let Some(why) = self.objection(*node) {
-                    return refused(&why);
-                }
+            EnrolRequest::Propose { cluster, .. } | EnrolRequest::Bootstrap { cluster, .. } => {
                 *cluster
             }
             EnrolRequest::Commit(plan) => plan.cluster,
@@ -145,7 +136,7 @@ impl Newcomer<'_> {
         let enrolment = self.enrolment();
         match enrolment.settled() {
             Some(own) if own == cluster => return EnrolReply::Accepted,
-            Some(_) => return refused(HAS_CLUSTER),
+            Some(_) => return EnrolReply::has_cluster(),
             None => {}
         }
         let place = match request {
@@ -161,19 +152,9 @@ impl Newcomer<'_> {
         match place {
             Some((node, member)) => written(self.settle(node, Enrolment::Member, member)),
             // The cluster may have run meanwhile, with votes of this node that are now forgotten.
-            None => refused("it has lost its data directory since the bootstrap began"),
-        }
-    }
-
-    /// Returns the reason why the flags of a node without seeds rule out the initial member `node`.
-    fn objection(&self, node: NodeId) -> Option<String> {
-        match self.me {
-            _ if !self.seeds.is_empty() => None,
-            _ if self.join.is_some() => Some("it was started with --join".to_owned()),
-            Some(me) if me != node => {
-                Some(format!("its --node-id is {me}, but {node} was expected"))
-            }
-            _ => None,
+            None => EnrolReply::Refused(
+                "it has lost its data directory since the bootstrap began".to_owned(),
+            ),
         }
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::checks::{Listed, clocks, first_token, planned};
+use super::checks::{clocks, first_token, planned};
 use super::error::BootstrapError;
 use super::newcomer::Newcomer;
 use super::waiting::Waiting;
@@ -29,14 +29,11 @@ const NOW_MS: u64 = 4_000_000_000_000;
 /// whether it was accepted, and the final state.
 fn replies(requests: &[EnrolRequest]) -> (Vec<bool>, Enrolment) {
     let path = tempfile::tempdir().unwrap();
-    let mut dir = DataDir::open(&RealDisk, path.path(), None, 0, 1, None).unwrap();
+    let mut dir = DataDir::open(&RealDisk, path.path(), 0, 1, None).unwrap();
     let nobody = Arc::<NoMembers>::default();
     let newcomer = Newcomer {
-        me: None,
         name: &"a".parse().unwrap(),
         seeds: &[],
-        initial_members: &BTreeMap::new(),
-        join: None,
         global_prefix: "",
         waiting: &Waiting::default(),
         environment: &Environment::default(),
@@ -129,30 +126,20 @@ fn members(change: impl FnOnce(&mut Surveyed)) -> BTreeMap<u64, Surveyed> {
 #[test]
 fn each_mistake_in_a_member_is_refused() {
     type Mistake = fn(&mut Surveyed);
-    assert_eq!(
-        planned(&members(|_| {}), Listed::ByRequest).unwrap().len(),
-        2
-    );
-    let mistakes: [(Mistake, &str, bool); 5] = [
-        (
-            |b| b.contact.info.peer = "c:1".into(),
-            "advertises c:1",
-            true,
-        ),
-        (|b| b.survey.name = "a".parse().ok(), "also the name", true),
+    assert_eq!(planned(&members(|_| {})).unwrap().len(), 2);
+    let mistakes: [(Mistake, &str); 5] = [
+        (|b| b.contact.info.peer = "c:1".into(), "advertises c:1"),
+        (|b| b.survey.name = "a".parse().ok(), "also the name"),
         (
             |b| b.contact.certificate = Some(CertificateNames::default()),
             "does not cover",
-            true,
         ),
-        (|b| b.contact.history.disk = 1, "same node", false),
-        (|b| b.survey.name = None, "older release", false),
+        (|b| b.contact.history.disk = 1, "same node"),
+        (|b| b.survey.name = None, "older release"),
     ];
-    for (mistake, why, is_allowed_by_flag) in mistakes {
-        let refused = planned(&members(mistake), Listed::ByRequest).unwrap_err();
+    for (mistake, why) in mistakes {
+        let refused = planned(&members(mistake)).unwrap_err();
         assert!(refused.to_string().contains(why), "{refused}");
-        let by_flag = planned(&members(mistake), Listed::ByFlag);
-        assert_eq!(by_flag.is_ok(), is_allowed_by_flag, "{why}");
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn join(
             outcome => Err(format!("{outcome:?}")),
         })
     };
-    audited(state, (cluster, from), ("admitted-name", &details), add).await
+    audited(state, (cluster, from), &details, add).await
 }
 
 /// Returns the reason why the node cannot join now, if any. Applying the join decides about the

@@ -1,4 +1,4 @@
-//! The steps that all joins share.
+//! The steps of a join that need the network or the log.
 
 use std::sync::Arc;
 
@@ -34,15 +34,15 @@ pub(super) async fn dial_back(endpoint: &PeerEndpoint, from: &Contact) -> Result
 }
 
 /// Runs `add`, which returns the new id or the reason for a refusal, between the two halves of an
-/// audit event. `by` names the authority for the join.
+/// audit event.
 pub(super) async fn audited(
     state: &Arc<NodeState>,
     (cluster, from): (ClusterId, &Contact),
-    (by, details): (&str, &str),
+    details: &str,
     add: impl Future<Output = Result<Result<NodeId, String>, NodeError>>,
 ) -> EnrolReply {
     let entry = AuditEntry {
-        by: audit_text(by),
+        by: audit_text("admitted-name"),
         address: audit_text(&from.info.peer),
         request: audit_text(""),
         action: audit_text("join"),
