@@ -69,12 +69,6 @@ impl Chaos {
         if kinds.is_empty() {
             kinds.push(rng.pick(Kind::ALL));
         }
-        // With seeds, a node whose disk was wiped joins again.
-        for kind in &mut kinds {
-            if *kind == Kind::WipedDisk && layout.has_names() {
-                *kind = Kind::NewDisk;
-            }
-        }
         kinds.retain(|kind| !layout.has_spare || !spare::EXCLUDED.contains(kind));
         if peace {
             kinds.clear();
@@ -197,7 +191,7 @@ impl Chaos {
             }
             return;
         }
-        if let Fault::Rot(id, _) | Fault::WipedDisk(id) | Fault::OldDisk(id) = fault {
+        if let Fault::Rot(id, _) | Fault::OldDisk(id) = fault {
             // Only peers that have recorded a node's disk can detect that it lost its votes.
             let is_alone = matches!(fault, Fault::Rot(..)) || self.is_quiet(world);
             if is_alone && self.disks.change(world, id, kind) {
@@ -250,13 +244,6 @@ impl Chaos {
         self.start(world, Kind::Kill, Fault::Kill(all), 0);
         world.zone = Zone::MOVED;
         self.heal(world);
-    }
-
-    /// Starts a follower on an empty disk, unless there is no leader or the seed has no faults.
-    pub fn wipe_follower(&mut self, world: &mut World) {
-        if let Some(id) = self.follower(world) {
-            self.disks.change(world, id, Kind::WipedDisk);
-        }
     }
 
     /// Starts a node on an older copy of its disk. Returns `false` if its peers cannot detect that
@@ -414,12 +401,6 @@ impl Chaos {
             }
             if let Some(kind) = self.disks.look(world, id)? {
                 self.observed.count(kind);
-            }
-            if self.disks.is_waiting(world, id) {
-                // A node with an empty disk waits for a cluster. That is as good as a refusal.
-                let ended = Ended::NotStarted("it waits for a cluster".to_owned());
-                self.ended(world, id, &ended)?;
-                continue;
             }
             if let Some(ended) = world.ended(id) {
                 trace!(world.trace, "node {id} exited: {ended:?}");

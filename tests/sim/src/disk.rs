@@ -184,20 +184,16 @@ impl HostDisk {
         }
     }
 
-    /// Replaces the disk with a copy, or an empty disk, until [`HostDisk::restore`]. Writes to the
+    /// Replaces the disk with a copy, until [`HostDisk::restore`]. Writes to the
     /// replacement are not part of the committed log. No process may be running.
-    pub fn replace(&self, copy: Option<DiskCopy>) {
-        let copy = copy.unwrap_or_else(|| DiskCopy {
-            disk: SimDisk::default(),
-            rows: Rows::new(),
-        });
+    pub fn replace(&self, copy: DiskCopy) {
         *lock(&self.disk) = copy.disk;
         self.tables.restore(&table_dir(), copy.rows);
     }
 
     /// Puts the node's own disk back, as it was when the copy was made. Only while no process runs.
     pub fn restore(&self, copy: DiskCopy) {
-        self.replace(Some(copy));
+        self.replace(copy);
         self.keep_segments();
     }
 

@@ -1,6 +1,5 @@
 //! A node: the real code on a simulated machine.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +8,7 @@ use std::time::Duration;
 use evermind_api::{Access, AdminTokens, App, Limits, MetricsAccess};
 use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
-use evermind_raft::node::{Environment, JoinConfig, LogKept, Node, NodeConfig, Timing, Waiting};
+use evermind_raft::node::{Environment, LogKept, Node, NodeConfig, Timing, Waiting};
 use evermind_raft::peer::{Connect, PeerStream, Plain, Secret};
 use evermind_storage::log::LogOptions;
 use openraft::base::BoxFuture;
@@ -63,19 +62,6 @@ impl Process {
     }
 }
 
-/// The deprecated flags of a node.
-#[derive(Default)]
-pub struct Flags {
-    /// The id of the node; `None` if the cluster assigns it.
-    pub node: Option<u64>,
-    /// The peer addresses of the initial members, by node id.
-    pub initial_cluster: BTreeMap<u64, String>,
-    /// True if the node bootstraps the cluster when its disk is empty.
-    pub bootstraps: bool,
-    /// The settings for joining with a token.
-    pub join: Option<JoinConfig>,
-}
-
 /// The environment of a process.
 pub struct Machine {
     /// The id of the machine.
@@ -88,8 +74,8 @@ pub struct Machine {
     pub zone: Zone,
     /// The peer addresses at which the node looks for its cluster.
     pub seeds: Vec<String>,
-    /// The deprecated flags, for a node without seeds.
-    pub flags: Flags,
+    /// The version at which the node starts a new cluster.
+    pub first_cluster_version: u8,
     /// The silence after which a learner replaces a voter; `None` disables replacements.
     pub replace_dead_after: Option<Duration>,
     /// The simulated network.
@@ -182,18 +168,14 @@ impl Machine {
             name: self.name.clone(),
             seeds: self.seeds.clone(),
             waiting: waiting.clone(),
-            node_id: self.flags.node,
             data_dir: PathBuf::from(DATA_DIR),
             peer_listener: Box::new(peers),
             advertise_peer: self.zone.address(self.advertised),
             advertise_http: format!("http://{}{}", self.zone.0, self.advertised),
-            initial_cluster: self.flags.initial_cluster.clone(),
             region: String::new(),
             leader_preference: self.leader_preference,
             replace_dead_after: self.replace_dead_after,
             auto_level_after: None,
-            bootstraps: self.flags.bootstraps,
-            join: self.flags.join.clone(),
             cluster_secret: Some(Secret::new(*b"a secret of the simulation")),
             peer_security: Arc::new(Plain),
             global_prefix: "Evermind".to_owned(),
@@ -211,6 +193,7 @@ impl Machine {
                 cache_bytes_max: 32 << 10,
             },
             apply_budget: self.apply_budget,
+            first_cluster_version: self.first_cluster_version,
             connector: Arc::new(Dialer {
                 from: self.id,
                 zone: self.zone,

@@ -8,6 +8,7 @@ mod names;
 pub mod regions;
 pub mod replacements;
 pub mod restore;
+mod upgrade;
 pub mod verdict;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use serde::Serialize;
 use self::healthy_periods::HealthyPeriods;
 use self::live_tables::LiveTables;
 use self::names::Names;
+use self::upgrade::Upgrade;
 use self::verdict::Outcome;
 use crate::chaos::{Chaos, Kind};
 use crate::clients::directed::{bystanders, hostile, inspector, rare};
@@ -123,6 +125,7 @@ struct Run {
     world: World,
     chaos: Chaos,
     names: Names,
+    upgrade: Upgrade,
     invariants: Vec<Box<dyn Invariant>>,
     live: LiveTables,
     periods: HealthyPeriods,
@@ -152,6 +155,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         world,
         chaos,
         names,
+        upgrade: Upgrade::EARLY,
         invariants: invariants::all(),
         live: LiveTables::default(),
         periods: HealthyPeriods::default(),
@@ -167,6 +171,10 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         },
     };
     let is_hostile = run.add_directed_clients(&rng);
+    // The scripted clients expect the newest rules.
+    if !is_hostile && !run.chaos.is_peaceful() {
+        run.upgrade = Upgrade::before(run.trouble_us / 2, &rng.named("upgrade"));
+    }
     if seed % 10 == INSPECTED_DIGIT {
         run.world.add_client(inspector::work);
     }
@@ -174,6 +182,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let finished = finished.and_then(|()| run.ending(&rng));
     let finished = finished.and_then(|()| run.heal());
     let finished = finished.and_then(|()| run.names.finish(&run.world));
+    let finished = finished.and_then(|()| Upgrade::check_finished(&run.world));
     let finished = finished.and_then(|()| run.live.at_rest(&mut run.world));
     let simulated_us = run.world.now_us();
     run.periods.end(simulated_us);
@@ -223,7 +232,8 @@ impl Run {
         let is_hostile = rng.named("hostile").chance(per_mille);
         if is_hostile {
             let budget = self.world.apply_budget().expire;
-            (self.world).add_client(move |clients| hostile::work(clients, budget));
+            self.world
+                .add_client(move |clients| hostile::work(clients, budget));
             self.world.add_client(bystanders::hand_off);
         }
         is_hostile
@@ -236,9 +246,7 @@ impl Run {
         } = self.world.layout;
         if has_spare {
             self.steps(self.world.bootstrapped_us)?;
-            if !self.world.replace_disk(voters + 1) {
-                return Err("no node can create a join token".to_owned());
-            }
+            self.world.replace_disk(voters + 1);
             self.world.start(voters + 1);
         }
         Ok(())
@@ -259,6 +267,7 @@ impl Run {
             }
             self.world.tick();
             self.chaos.tick(&mut self.world)?;
+            self.upgrade.tick(&self.world);
             self.live.tick(&self.world);
             self.periods.tick(&self.world, &self.chaos);
             self.check_invariants()?;
@@ -270,6 +279,7 @@ impl Run {
     fn step(&mut self) -> Result<(), String> {
         self.world.tick();
         self.chaos.look_after_processes(&mut self.world)?;
+        self.upgrade.tick(&self.world);
         self.live.tick(&self.world);
         self.periods.tick(&self.world, &self.chaos);
         self.check_invariants()

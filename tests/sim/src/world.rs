@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use evermind_checker::FastPeriod;
 use evermind_checker::health::is_answered;
-use evermind_checker::history::{Moment, Recorder, Reply};
+use evermind_checker::history::{Recorder, Reply};
 use evermind_lock::command::Action;
 use evermind_lock::outcome::Outcome;
 use evermind_lock::table::ApplyBudget;
@@ -191,8 +191,6 @@ impl World {
     pub fn start_clients(&mut self, count: u64) {
         let mut clients = self.clients.clone();
         self.clients_started = count;
-        let upgraded_by = Moment(self.bootstrapped_us * 1_000);
-        (clients.recorder).with(|history| history.upgraded_by = upgraded_by);
         self.clients_host.start(async move {
             clients.began = Instant::now();
             clients.start(count);

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Action, Command, InitialMember, Initialize, KeyHash, MemberReport, NodeId,
 };
@@ -42,6 +41,8 @@ pub(crate) struct Bootstrap {
     pub(crate) plan: Option<BootstrapPlan>,
     pub(crate) api_key: Option<(KeyHash, IdentityId)>,
     pub(crate) report: MemberReport,
+    /// The version of a new cluster, unless a member runs an older release.
+    pub(crate) cluster_version: u8,
 }
 
 pub(crate) struct LeaderTasks {
@@ -213,10 +214,10 @@ impl LeaderTasks {
             let (name, peer) = (member.name.clone(), member.peer.clone());
             (member.node, InitialMember { name, peer })
         });
-        let older = self.state.peers.older_than(CLUSTER_VERSION_MAX);
+        let newest = self.bootstrap.cluster_version;
+        let older = self.state.peers.older_than(newest);
         let action = Action::Initialize(Initialize {
-            cluster_version: older
-                .map_or(CLUSTER_VERSION_MAX, |(_, cluster_version)| cluster_version),
+            cluster_version: older.map_or(newest, |(_, cluster_version)| cluster_version),
             global_prefix: plan.global_prefix.clone(),
             members: members.collect(),
             first_token: plan.first_token,

@@ -168,6 +168,8 @@ pub struct Environment {
     /// The maximum total of expired leases and timed-out waits that one log entry removes. Must be
     /// equal on all nodes.
     pub apply_budget: ApplyBudget,
+    /// The highest version at which a new cluster starts. The simulator lowers it to test upgrades.
+    pub first_cluster_version: u8,
     /// Connects to peers.
     pub connector: Arc<dyn Connect>,
     /// The clocks of the machine.
@@ -186,6 +188,7 @@ impl Default for Environment {
             tables: Arc::new(evermind_storage::state_machine::SledTables),
             log: LogOptions::default(),
             apply_budget: ApplyBudget::default(),
+            first_cluster_version: CLUSTER_VERSION_MAX,
             connector: Arc::new(Tcp),
             clocks: Arc::new(SystemClocks),
             // Disk ids and handshake proofs are worthless without randomness.

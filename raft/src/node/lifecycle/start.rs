@@ -115,7 +115,7 @@ impl Node {
             histories: Arc::clone(&histories),
             own: Arc::clone(&own),
         });
-        let bootstrap = bootstrap(&config, &dir);
+        let bootstrap = bootstrap(&config, &dir, environment.first_cluster_version);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
         let server = (!is_drill).then(|| peer::serve(endpoint, config.peer_listener, handler));
         let seeds = Seeds {
@@ -244,8 +244,9 @@ async fn finish_bootstrap(
 }
 
 /// Returns the initial cluster settings, which this node proposes as leader if they are missing.
-fn bootstrap(config: &NodeConfig, dir: &DataDir) -> Bootstrap {
+fn bootstrap(config: &NodeConfig, dir: &DataDir, cluster_version: u8) -> Bootstrap {
     Bootstrap {
+        cluster_version,
         plan: dir.plan().cloned(),
         api_key: config.bootstrap_key.clone(),
         report: MemberReport {

@@ -57,7 +57,7 @@ impl Chaos {
             Fault::DiskError(id, calls) => fail(world, *id, *calls, testing::Fault::Io),
             Fault::DiskFull(id, calls) => fail(world, *id, *calls, testing::Fault::Full),
             Fault::PowerCutInCall(id, calls) => fail(world, *id, *calls, testing::Fault::PowerOff),
-            Fault::Rot(..) | Fault::WipedDisk(_) | Fault::OldDisk(_) | Fault::Churn(_) => {
+            Fault::Rot(..) | Fault::OldDisk(_) | Fault::Churn(_) => {
                 unreachable!("see `changed_disks` and `churn`")
             }
             Fault::Rate(id, ppm) => world.set_rate_ppm(*id, *ppm),
@@ -120,7 +120,6 @@ impl Chaos {
             | Fault::DiskFull(..)
             | Fault::PowerCutInCall(..)
             | Fault::Rot(..)
-            | Fault::WipedDisk(_)
             | Fault::OldDisk(_)
             | Fault::Churn(_)
             | Fault::Transfer(_) => {}

@@ -1,4 +1,4 @@
-//! Disks that change while their node is stopped: damaged, wiped, or replaced by an older copy.
+//! Disks that change while their node is stopped: damaged, or replaced by an older copy.
 //!
 //! The contract (`docs/operate/failures.md`) requires that the node refuses to start, or repairs the
 //! damage. Then its operator restores the disk.
@@ -14,9 +14,6 @@ use crate::world::World;
 
 /// Maximum time that a node may run on a disk that it must refuse, while its peers are up.
 const REFUSES_WITHIN_US: u64 = 10_000_000;
-
-/// A node with an empty disk counts as waiting for a cluster after this time.
-const WAITS_US: u64 = 3_000_000;
 
 /// Minimum number of a node's starts that its peers must have seen since a copy was made.
 const STARTS_SINCE_COPY: u64 = 1;
@@ -81,8 +78,6 @@ impl ChangedDisks {
             return false;
         }
         let replacement = match kind {
-            // A node whose disk its peers have not recorded counts as a new one.
-            Kind::WipedDisk if world.has_recorded_disk(id) => None,
             Kind::OldDisk if world.has_answered(id) => {
                 let copies = self.copies.get(&id).into_iter().flatten();
                 let mut old = copies.filter(|(r, _)| r + STARTS_SINCE_COPY <= place.ready_starts);
@@ -91,7 +86,7 @@ impl ChangedDisks {
                 };
                 Some(copy.clone())
             }
-            Kind::WipedDisk | Kind::OldDisk => return false,
+            Kind::OldDisk => return false,
             _ => None,
         };
         world.kill(id);
@@ -101,12 +96,12 @@ impl ChangedDisks {
             Kind::RotLog => disk.damage(Part::Log),
             Kind::RotSnapshot => disk.damage(Part::Snapshot),
             Kind::RotTable => disk.damage(Part::Table),
-            _ => {
-                disk.replace(replacement);
-                None
-            }
+            _ => None,
         };
-        let is_changed = damage.is_some() || matches!(kind, Kind::WipedDisk | Kind::OldDisk);
+        if let Some(copy) = replacement {
+            disk.replace(copy);
+        }
+        let is_changed = damage.is_some() || kind == Kind::OldDisk;
         if is_changed {
             trace!(world.trace, "node {id}: {kind:?}");
             let changed = Changed {
@@ -135,14 +130,9 @@ impl ChangedDisks {
             (Kind::RotLog, _) if has_started => {
                 Err(format!("node {id} started with a damaged log"))
             }
-            (Kind::WipedDisk | Kind::OldDisk, _)
-                if world.now_us() > changed.since_us + REFUSES_WITHIN_US =>
-            {
-                Err(format!(
-                    "node {id} keeps running despite {:?}",
-                    changed.kind
-                ))
-            }
+            (Kind::OldDisk, _) if world.now_us() > changed.since_us + REFUSES_WITHIN_US => Err(
+                format!("node {id} keeps running despite {:?}", changed.kind),
+            ),
             (kind, Some(damage)) if has_started => {
                 let is_repaired = !place.disk.has(damage);
                 self.changed.remove(&id);
@@ -150,18 +140,6 @@ impl ChangedDisks {
             }
             _ => Ok(None),
         }
-    }
-
-    /// Returns `true` if a node with an empty disk has waited for a cluster for some time.
-    pub(super) fn is_waiting(&self, world: &World, id: HostId) -> bool {
-        let place = &world.places[&id];
-        let changed = self.changed.get(&id);
-        changed.is_some_and(|changed| {
-            let since_us = world.now_us() - changed.since_us;
-            changed.kind == Kind::WipedDisk
-                && since_us > WAITS_US
-                && place.process.seen().node.is_none()
-        })
     }
 
     /// Handles a node's exit. If it had a changed disk, restores the original.
@@ -180,9 +158,7 @@ impl ChangedDisks {
         let explains = match (changed.kind, ended) {
             (Kind::RotLog, Ended::NotStarted(why) | Ended::Stopped(why)) => why.contains("damaged"),
             // It can start without the snapshot only if its log reaches back far enough.
-            (Kind::RotSnapshot, Ended::NotStarted(_)) | (Kind::WipedDisk | Kind::OldDisk, _) => {
-                true
-            }
+            (Kind::RotSnapshot, Ended::NotStarted(_)) | (Kind::OldDisk, _) => true,
             _ => false,
         };
         // Only a removal may make a node set its data aside.

@@ -40,7 +40,9 @@ impl Churn {
     }
 
     pub(super) fn is_removal(&self) -> bool {
-        (self.0.as_ref()).is_some_and(|change| change.kind == Kind::Remove)
+        self.0
+            .as_ref()
+            .is_some_and(|change| change.kind == Kind::Remove)
     }
 
     /// Starts a change. Returns `false` if another is in progress, or a node is missing.
@@ -58,10 +60,7 @@ impl Churn {
                 return false;
             }
             world.kill(id);
-            if !world.replace_disk(id) {
-                world.start(id);
-                return false;
-            }
+            world.replace_disk(id);
             world.start(id);
         }
         self.0 = Some(Change {
@@ -113,7 +112,7 @@ impl Churn {
         let is_asked = member.is_none_or(|member| member.wanted == Some(role));
         if change.kind != Kind::NewDisk && !is_asked {
             // A fault could delay a removal by name until the machine has joined again.
-            let action = if role == Role::Leaving && world.layout.has_names() && is_healthy {
+            let action = if role == Role::Leaving && is_healthy {
                 let name = name(change.id);
                 Action::AdmitName { name, role }
             } else {
@@ -131,7 +130,7 @@ impl Churn {
     }
 
     /// Handles a process exit. Returns `true` if the node was removed from the cluster; its machine
-    /// then rejoins: by name on the same disk, or with a token and a new disk.
+    /// then rejoins by name, on the same disk.
     pub(super) fn ended(&self, world: &mut World, id: HostId, why: &str) -> bool {
         let is_removed = why.contains(REMOVED);
         let is_expected = self.0.as_ref().is_some_and(|change| change.id == id);
@@ -139,7 +138,7 @@ impl Churn {
             return false;
         }
         world.kill(id);
-        world.layout.has_names() || world.replace_disk(id)
+        true
     }
 }
 

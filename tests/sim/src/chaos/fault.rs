@@ -65,8 +65,6 @@ kinds! {
     RotSnapshot,
     /// A row is damaged in a stopped node's checkpoint. It must rebuild the checkpoint.
     RotTable,
-    /// A node without seeds starts with an empty disk, and must stop: its votes are lost.
-    WipedDisk,
     /// A node starts with an older copy of its disk, and must stop.
     OldDisk,
     /// The clocks of one node are 10 % too fast or too slow.
@@ -112,8 +110,6 @@ pub enum Fault {
     PowerCutInCall(HostId, u64),
     /// This node is killed, a part of its data is damaged, and it starts again.
     Rot(HostId, Part),
-    /// This node is killed, and starts with an empty disk.
-    WipedDisk(HostId),
     /// This node is killed, and starts with an older copy of its disk.
     OldDisk(HostId),
     /// This node's clocks drift by the given ppm; positive is faster.
@@ -193,7 +189,6 @@ impl Fault {
             Kind::RotLog => Self::Rot(one, Part::Log),
             Kind::RotSnapshot => Self::Rot(one, Part::Snapshot),
             Kind::RotTable => Self::Rot(one, Part::Table),
-            Kind::WipedDisk => Self::WipedDisk(one),
             Kind::OldDisk => Self::OldDisk(one),
             Kind::Rate => Self::Rate(one, rng.pick(&[-100_000, 100_000])),
             Kind::Date => Self::Date(one, rng.pick(&[-3_600_000, 3_600_000, 31_536_000_000])),
@@ -231,7 +226,6 @@ impl Fault {
             | Self::DiskFull(..)
             | Self::PowerCutInCall(..)
             | Self::Rot(..)
-            | Self::WipedDisk(_)
             | Self::OldDisk(_)
             | Self::Churn(_) => true,
             Self::SlowLink(..)
@@ -271,7 +265,6 @@ impl Fault {
         match self {
             Self::Kill(ids) | Self::PowerCut(ids) => Some(ids.clone()),
             Self::Rot(id, _)
-            | Self::WipedDisk(id)
             | Self::OldDisk(id)
             | Self::Churn(id)
             | Self::Pause(id, _)

@@ -75,7 +75,7 @@ impl Watch {
                 let hit = world.places[id].disk.now().faults_hit();
                 (Sign::Failed(*id, hit, world.places[id].starts), false)
             }
-            Fault::Rot(..) | Fault::WipedDisk(_) | Fault::OldDisk(_) | Fault::Churn(_) => {
+            Fault::Rot(..) | Fault::OldDisk(_) | Fault::Churn(_) => {
                 unreachable!("see `changed_disks` and `churn`")
             }
             Fault::Rate(id, _) => (Sign::Apart(*id, apart_us(world, *id)), true),

@@ -15,11 +15,10 @@ const QUIET_US: u64 = 3_000_000;
 
 /// The faults that a cluster with a spare node does not get. Each has an operator who waits for
 /// certain members, or for a certain exit of a node.
-pub(super) const EXCLUDED: [Kind; 8] = [
+pub(super) const EXCLUDED: [Kind; 7] = [
     Kind::RotLog,
     Kind::RotSnapshot,
     Kind::RotTable,
-    Kind::WipedDisk,
     Kind::OldDisk,
     Kind::NewDisk,
     Kind::Remove,
@@ -67,8 +66,7 @@ impl Spare {
             return false;
         }
         world.kill(id);
-        // Without a join token it starts on its old disk, and exits again.
-        self.replaced += u64::from(world.layout.has_names() || world.replace_disk(id));
+        self.replaced += 1;
         true
     }
 }

@@ -114,7 +114,6 @@ impl Exchange<'_> {
         let Some(operation) = question.batch_operation(&clients.numbering) else {
             return Some(self.ask(node, question, within).await);
         };
-        self.note_early(question);
         let api_key = clients.issued.api_key_of(question.tenant);
         let (member, result) = Member::new(operation, within);
         if batches.join(&api_key.secret, member) {

@@ -154,7 +154,6 @@ impl<'a> Exchange<'a> {
     ) -> Reply {
         let invoked = self.clients.now();
         let api_key = self.clients.issued.api_key_of(question.tenant);
-        self.note_early(question);
         let request = question.request(&api_key.secret, &self.clients.numbering);
         let (response, connected) = self.exchange(node, request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {
@@ -167,12 +166,6 @@ impl<'a> Exchange<'a> {
             is_batched: false,
         };
         self.record(sent, question, api_key, answer)
-    }
-
-    /// Marks a question that is sent before the cluster has surely reached version 2.
-    pub(super) fn note_early(&self, question: &mut Question) {
-        let upgraded_by = self.clients.recorder.with(|history| history.upgraded_by);
-        question.is_early |= self.clients.now() < upgraded_by;
     }
 
     /// Adds an operation that has just been answered to the history, and returns its reply.

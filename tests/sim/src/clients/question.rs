@@ -30,8 +30,6 @@ pub(super) struct Question {
     pub(super) settles: Vec<String>,
     /// The `fenceFrom` of the last response.
     pub(super) fence_from: Option<u64>,
-    /// True if the uuid was used before the cluster had surely reached version 2.
-    pub(super) is_early: bool,
     /// True if the request uses a tenant's API key, and so another identity.
     pub(super) tenant: bool,
     pub(super) soft_fail: bool,
@@ -49,7 +47,6 @@ impl Question {
             options: Options::default(),
             settles: Vec::new(),
             fence_from: None,
-            is_early: false,
             tenant: false,
             soft_fail: false,
         }
@@ -142,12 +139,7 @@ impl Question {
         retry_after_s: Option<u64>,
         body: &Value,
     ) -> (Reply, Option<String>) {
-        // Cluster version 1 does not store an owner label.
-        let has_owner = !self.is_early || body["config"]["owner"].is_string();
-        let sent = Sent {
-            owner: self.owner().filter(|_| has_owner),
-            ..self.sent()
-        };
+        let sent = self.sent();
         let (status, malformed) = match reply_format::check(&sent, status, body) {
             Ok(status) => (status, None),
             Err(why) => (status, Some(why)),

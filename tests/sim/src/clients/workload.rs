@@ -304,7 +304,7 @@ impl<'a> Client<'a> {
         let mut acquire = self.acquire();
         if let Some(released) = self.released.take_if(|_| self.rng.chance(400)) {
             (acquire.key, acquire.uuid) = (released.key, released.uuid);
-            (acquire.server_uuid, acquire.is_early) = (false, released.is_early);
+            acquire.server_uuid = false;
         }
         // An impatient client disconnects, and must not strand those behind it in the queue.
         let patience = if self.rng.chance(120) {

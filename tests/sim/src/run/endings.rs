@@ -33,12 +33,10 @@ const OLD_DISK_PER_MILLE: u64 = 300;
 const DECIDED_WITHIN_US: u64 = 100_000;
 /// A spare node has replaced a dead voter after this time, which includes an election.
 const REPLACED_WITHIN_US: u64 = 8_000_000;
-/// Share of seeds with names and faults that end with [`Run::new_addresses`], per thousand.
+/// Share of seeds with faults that end with [`Run::new_addresses`], per thousand.
 const NEW_ADDRESSES_PER_MILLE: u64 = 120;
 /// Share of the other such seeds without a stranger that end with [`Run::cloned_disk`].
 const CLONE_PER_MILLE: u64 = 200;
-/// Share of seeds without names that end with [`Run::wiped_disk`], per thousand.
-const WIPED_DISK_PER_MILLE: u64 = 200;
 /// A clone of a running node exits within this time.
 const CLONE_EXITS_WITHIN_US: u64 = 10_000_000;
 
@@ -48,17 +46,16 @@ impl Run {
         if self.chaos.is_peaceful() {
             self.refused_changes()?;
             self.refused_joins()?;
+            self.repeated_token_join()?;
         }
-        let has_names = self.world.layout.has_names() && !self.chaos.is_peaceful();
-        let may_clone = has_names && self.world.stranger.is_none();
+        let has_faults = !self.chaos.is_peaceful();
+        let may_clone = has_faults && self.world.stranger.is_none();
         if self.world.layout.has_spare {
             self.dead_voter()
-        } else if has_names && rng.named("addresses").chance(NEW_ADDRESSES_PER_MILLE) {
+        } else if has_faults && rng.named("addresses").chance(NEW_ADDRESSES_PER_MILLE) {
             self.new_addresses()
         } else if may_clone && rng.named("clone").chance(CLONE_PER_MILLE) {
             self.cloned_disk(&rng.named("original"))
-        } else if !self.world.layout.has_names() && rng.named("wipe").chance(WIPED_DISK_PER_MILLE) {
-            self.wiped_disk()
         } else if rng.named("absence").chance(ABSENCE_PER_MILLE) {
             self.absence()
         } else if rng.named("long absence").chance(LONG_ABSENCE_PER_MILLE) {
@@ -111,12 +108,8 @@ impl Run {
     /// Proposes joins that the table must refuse, for the same reason.
     fn refused_joins(&mut self) -> Result<(), String> {
         const ABSENT: HostId = 8;
-        let (zone, first) = (self.world.zone, self.world.places[&1].node);
-        let member = self
-            .world
-            .node(1)
-            .and_then(|node| node.read_local(|table| table.member(first)?.disk));
-        let first_disk = member.ok_or("no disk recorded: node 1")?;
+        let zone = self.world.zone;
+        let (first, first_disk) = self.first_member()?;
         let join = |named, at, disk| {
             let info = NodeInfo {
                 peer: zone.address(at),
@@ -147,12 +140,44 @@ impl Run {
             ),
             (admit(Role::Leaving), Outcome::Done),
         ] {
-            let mut decided = self.world.decide(action.clone());
-            self.steps(DECIDED_WITHIN_US)?;
-            let outcome = decided.try_recv();
-            if outcome != Ok(expected) {
-                return Err(format!("wrong outcome: {action:?} gave {outcome:?}"));
-            }
+            self.expect_outcome(&action, expected)?;
+        }
+        Ok(())
+    }
+
+    /// Proposes the actions of a join with a token, as a retry of the first member. A node of
+    /// release 0.2.0 can still propose them.
+    fn repeated_token_join(&mut self) -> Result<(), String> {
+        let (node, disk) = self.first_member()?;
+        let token = 1;
+        let next = self.world.layout.machines().count() as u64 + 1;
+        self.expect_outcome(&Action::ReserveNode { token }, Outcome::NodeReserved(next))?;
+        let add = Action::AddMember(AddMember {
+            disk,
+            info: NodeInfo::default(),
+            role: Role::Voter,
+            token,
+            uses: 1,
+        });
+        self.expect_outcome(&add, Outcome::MemberAdded(node))?;
+        let name = name(1);
+        self.expect_outcome(&Action::NameMember { node, name }, Outcome::Done)
+    }
+
+    /// Returns the node id and the recorded disk of the first machine.
+    fn first_member(&self) -> Result<(u64, u128), String> {
+        let first = self.world.places[&1].node;
+        let node = self.world.node(1);
+        let disk = node.and_then(|node| node.read_local(|table| table.member(first)?.disk));
+        Ok((first, disk.ok_or("no disk recorded: node 1")?))
+    }
+
+    fn expect_outcome(&mut self, action: &Action, expected: Outcome) -> Result<(), String> {
+        let mut decided = self.world.decide(action.clone());
+        self.steps(DECIDED_WITHIN_US)?;
+        let outcome = decided.try_recv();
+        if outcome != Ok(expected) {
+            return Err(format!("wrong outcome: {action:?} gave {outcome:?}"));
         }
         Ok(())
     }
@@ -198,14 +223,6 @@ impl Run {
                 ));
             }
             self.step()?;
-        }
-        Ok(())
-    }
-
-    /// Starts a node without seeds on an empty disk.
-    fn wiped_disk(&mut self) -> Result<(), String> {
-        if self.is_quiet_again()? {
-            self.chaos.wipe_follower(&mut self.world);
         }
         Ok(())
     }

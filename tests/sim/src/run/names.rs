@@ -26,13 +26,9 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Starts the operator and perhaps a stranger, if the nodes have seeds.
+    /// Starts the operator and perhaps a stranger.
     pub(super) fn start(world: &mut World, chaos: &Chaos, rng: &Rng) -> Self {
         let mut names = Self::default();
-        names.count(&format!("setup {:?}", world.layout.setup), 1);
-        if !world.layout.has_names() {
-            return names;
-        }
         let bootstrap = Bootstrap {
             members: world.seeds(),
             hold_off_ms: rng.chance(200).then_some(SHORT_HOLD_OFF_MS),

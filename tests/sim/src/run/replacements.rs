@@ -11,7 +11,6 @@ use crate::node::NODES;
 use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::world::World;
-use crate::world::layout::{Layout, Setup};
 
 /// This machine is never replaced, so it sees all other nodes come and go.
 const SURVIVOR: HostId = 1;
@@ -40,29 +39,20 @@ pub struct Report {
 /// If a replacement times out, a node id is reused, or per-node state has grown.
 pub fn run(seed: u64, count: u64, trace: &Trace) -> Result<Report, String> {
     let rng = Rng::new(seed).named("replacements");
-    let setup = rng.pick(&[Setup::Names, Setup::Names, Setup::Flags]);
-    let mut world = World::with_layout(
-        &rng,
-        trace.clone(),
-        Layout {
-            setup,
-            ..Layout::THREE
-        },
-    );
+    let mut world = World::new(&rng, trace.clone());
     world.form_cluster(SURVIVOR);
     // Wait until the initial members' addresses are recorded: they determine which member a new
     // node replaces.
     until(&mut world, "all nodes are voters", |world| {
         is_whole(world) && NODES.iter().all(|id| world.has_recorded_disk(*id))
     })?;
-    let (mut newest, mut first) = (NODES[2], None);
+    let mut newest = NODES[2];
+    let mut first = None;
     for number in 1..=count {
         let id = 2 + number % 2;
         let old = world.places[&id].node;
         world.kill(id);
-        if !world.replace_disk(id) {
-            return Err("no node can create a join token".to_owned());
-        }
+        world.replace_disk(id);
         world.retired.clear();
         world.start(id);
         let what = format!("node {old} is replaced (replacement {number})");

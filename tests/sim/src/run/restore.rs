@@ -38,7 +38,6 @@ use crate::rng::Rng;
 use crate::trace;
 use crate::trace::Trace;
 use crate::world::World;
-use crate::world::layout::{Layout, Setup};
 
 /// The way in which the old cluster is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,8 +51,6 @@ enum Loss {
         /// True if they cannot reach the restored node at first.
         is_partitioned: bool,
     },
-    /// All machines lose their power, and get new disks and join tokens after the recovery.
-    WithFlags,
 }
 
 /// The command with which the operator creates the new cluster.
@@ -68,7 +65,7 @@ enum Recovery {
 }
 
 /// The scripts take turns, so that any 100 consecutive seeds run each one: CI requires their coverage.
-const SCRIPTS: [(Loss, Recovery); 12] = [
+const SCRIPTS: [(Loss, Recovery); 10] = [
     (Loss::AllDisks, Recovery::Restore),
     (Loss::AllDisks, Recovery::FromBackup),
     (Loss::AllDisks, Recovery::NewCluster),
@@ -99,8 +96,6 @@ const SCRIPTS: [(Loss, Recovery); 12] = [
         },
         Recovery::Restore,
     ),
-    (Loss::WithFlags, Recovery::Restore),
-    (Loss::WithFlags, Recovery::Restore),
 ];
 
 /// Runs a seed.
@@ -109,19 +104,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let (turn, scripts) = (seed / super::RESTORE_EVERY, SCRIPTS.len() as u64);
     let (loss, recovery) = SCRIPTS[usize::try_from(turn % scripts).expect("a small number")];
     trace!(trace, "script: {loss:?}, {recovery:?}");
-    let setup = if loss == Loss::WithFlags {
-        Setup::Flags
-    } else {
-        Setup::Names
-    };
-    let mut world = World::with_layout(
-        &rng,
-        trace.clone(),
-        Layout {
-            setup,
-            ..Layout::THREE
-        },
-    );
+    let mut world = World::new(&rng, trace.clone());
     if let Loss::Outage { is_partitioned } = loss {
         // Without a partition, the nodes alone must protect clients that name no cluster.
         world.clients.cluster = Arc::new(KnownCluster::new(is_partitioned));
@@ -185,13 +168,11 @@ fn plans(rng: &Rng) -> Vec<Plan> {
 }
 
 fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, String> {
-    if scene.world.layout.has_names() {
-        let members = scene.world.seeds();
-        scene.bootstrap(&Bootstrap {
-            members,
-            ..Bootstrap::default()
-        })?;
-    }
+    let members = scene.world.seeds();
+    scene.bootstrap(&Bootstrap {
+        members,
+        ..Bootstrap::default()
+    })?;
     scene.pause(3 * SECOND_US, 6 * SECOND_US)?;
     let backup_began = scene.now();
     let mut backup = scene.world.add_client(survivors::back_up);
@@ -213,7 +194,7 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
             scene.lose_all_disks()?;
         }
         Loss::TwoDisks => scene.lose_two_disks()?,
-        Loss::Outage { .. } | Loss::WithFlags => {
+        Loss::Outage { .. } => {
             for id in NODES {
                 scene.world.power_off(id);
             }
@@ -228,13 +209,11 @@ fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, Str
         started,
         hold_off_ms: recovered?,
     };
-    if matches!(loss, Loss::Outage { .. } | Loss::WithFlags) {
+    if let Loss::Outage { is_partitioned } = loss {
         refuses_to_lose_its_voter(scene)?;
-        if let Loss::Outage { is_partitioned } = loss {
-            scene.bring_back_old_nodes(is_partitioned)?;
-        }
+        scene.bring_back_old_nodes(is_partitioned)?;
         for id in &NODES[1..] {
-            scene.wipe(*id)?;
+            scene.wipe(*id);
         }
     }
     scene.until("the other nodes join", is_whole)?;
@@ -292,11 +271,7 @@ fn recover(
             restored.map_err(|why| failed(&why))?;
             world.start(NODES[0]);
             scene.until("the restored node leads", |world| world.leader().is_some())?;
-            if scene.world.layout.has_names() {
-                "restore with names"
-            } else {
-                "restore with join tokens"
-            }
+            "restore with names"
         }
         Recovery::FromBackup => {
             scene.bootstrap(&Bootstrap {

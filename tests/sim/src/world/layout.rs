@@ -1,6 +1,8 @@
-//! The number of voters of a simulated cluster, and whether it has a spare node.
+//! The number of voters of a simulated cluster, its spare node, and its first cluster version.
 
 use std::time::Duration;
+
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 
 use crate::net::HostId;
 use crate::rng::Rng;
@@ -9,18 +11,8 @@ use crate::rng::Rng;
 const FIVE_PER_MILLE: u64 = 150;
 /// Share of seeds with a spare node, in parts per thousand.
 const SPARE_PER_MILLE: u64 = 100;
-
-/// The way in which the nodes of a cluster are configured.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Setup {
-    /// Every node has the same seeds. An operator bootstraps the cluster, and nodes join by name.
-    Names,
-    /// The deprecated flags: `--initial-cluster`, `--found`, and join tokens.
-    Flags,
-    /// The deprecated flags, on data directories that release 0.1.0 has enrolled. The cluster starts
-    /// at version 1, without names, and with fencing token 1.
-    Version1,
-}
+/// Share of seeds that start at the previous cluster version, in parts per thousand.
+const UPGRADE_PER_MILLE: u64 = 150;
 
 /// The `--replace-dead-after` of a cluster with a spare node. Many faults last longer.
 pub const REPLACE_DEAD_AFTER: Duration = Duration::from_millis(2_500);
@@ -32,16 +24,16 @@ pub struct Layout {
     pub voters: u64,
     /// True if one more machine joins as a learner, and replaces a dead voter automatically.
     pub has_spare: bool,
-    /// The configuration of the nodes.
-    pub setup: Setup,
+    /// The version at which the cluster starts.
+    pub first_cluster_version: u8,
 }
 
 impl Layout {
-    /// Three voters without a spare node, configured with seeds.
+    /// Three voters without a spare node, at the newest cluster version.
     pub const THREE: Self = Self {
         voters: 3,
         has_spare: false,
-        setup: Setup::Names,
+        first_cluster_version: CLUSTER_VERSION_MAX,
     };
 
     /// Generates the layout of a seed.
@@ -49,17 +41,8 @@ impl Layout {
         Self {
             voters: if rng.chance(FIVE_PER_MILLE) { 5 } else { 3 },
             has_spare: rng.chance(SPARE_PER_MILLE),
-            setup: match rng.between(1, 100) {
-                ..=70 => Setup::Names,
-                71..=85 => Setup::Flags,
-                _ => Setup::Version1,
-            },
+            first_cluster_version: CLUSTER_VERSION_MAX - u8::from(rng.chance(UPGRADE_PER_MILLE)),
         }
-    }
-
-    /// Returns `true` if the nodes have seeds, and join by name.
-    pub fn has_names(self) -> bool {
-        self.setup == Setup::Names
     }
 
     /// The ids of all machines.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_raft::node::{JoinConfig, Node, Timing};
+use evermind_raft::node::{Node, Timing};
 use evermind_raft::peer::LEADER_PREFERENCE_DEFAULT;
 
 use crate::clock::HostClock;
@@ -22,10 +22,6 @@ pub struct Place {
     pub process: Process,
     /// The id of the machine's node. It changes when the machine rejoins with a new disk.
     pub node: u64,
-    /// The settings with which the node joined by token; `None` for any other node.
-    pub join: Option<JoinConfig>,
-    /// True if the node is the initial member of a cluster that was restored from a backup.
-    pub is_restored: bool,
     /// The timing profile of the next process.
     pub timing: Timing,
     /// The node's leader priority.
@@ -48,8 +44,6 @@ impl Place {
             disk: HostDisk::new(rng.named(&format!("disk {id}"))),
             process: Process::default(),
             node: id,
-            join: None,
-            is_restored: false,
             timing: TIMING,
             leader_preference: LEADER_PREFERENCE_DEFAULT,
             starts: 0,

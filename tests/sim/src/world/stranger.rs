@@ -34,7 +34,7 @@ impl World {
         let mut place = Place::new(&self.rng, STRANGER, Duration::ZERO);
         place.host.tick(self.now_us);
         if let Some(original) = claim.disk {
-            place.disk.replace(Some(self.places[&original].disk.copy()));
+            place.disk.replace(self.places[&original].disk.copy());
         }
         let machine = Machine {
             name: name(claim.name),

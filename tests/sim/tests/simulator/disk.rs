@@ -237,13 +237,14 @@ fn a_power_cut_leaves_the_newest_checkpoint_an_older_one_or_none() {
 
 #[test]
 fn a_replaced_disk_can_be_restored() {
+    let empty = disk(2).copy();
     let disk = disk(1);
     let table = Path::new(DATA_DIR).join("table");
     let rows = vec![(b"lock".to_vec(), b"held".to_vec())];
     write(&disk, "00000001.log", b"first");
     disk.tables().restore(&table, rows.clone());
     let own = disk.copy();
-    disk.replace(None);
+    disk.replace(empty);
     assert!(disk.now().files().is_empty());
     assert!(disk.tables().save(&table).is_empty());
     disk.restore(own);

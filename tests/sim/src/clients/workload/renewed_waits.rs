@@ -17,10 +17,6 @@ impl Client<'_> {
         let Some((held, mut waits)) = self.hold_and_wait("renewed").await else {
             return;
         };
-        if waits.is_early {
-            // In cluster version 1 a settled acquire continues to wait.
-            return self.release(&held).await;
-        }
         waits.op = acquire(300, 4, 150);
         let mut requests = JoinSet::new();
         let mut names: Vec<String> = Vec::new();

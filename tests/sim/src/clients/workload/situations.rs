@@ -19,14 +19,13 @@ impl Client<'_> {
     pub(super) async fn hold_and_wait(&mut self, name: &str) -> Option<(Question, Question)> {
         let mut held = self.question(acquire(5_000, 0, 0));
         held.key = self.own(name);
-        let mut waits = Question {
+        let waits = Question {
             uuid: format!("{}-waits", held.uuid),
             idempotency: self.idempotency(),
             op: acquire(2_000, 10, 400),
             ..held.clone()
         };
         let reply = self.ask(&mut held, Duration::from_secs(2)).await;
-        waits.is_early = held.is_early;
         matches!(reply, Reply::Granted { .. }).then_some((held, waits))
     }
 

@@ -85,7 +85,6 @@ pub(super) fn restore(
     let written = restore::write_to(disk, executor, Path::new(DATA_DIR), old, new, event);
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     place.node = runtime.block_on(written)?;
-    place.is_restored = true;
     // A restore that has returned must survive a power cut.
     place.disk.power_cut();
     Ok(())

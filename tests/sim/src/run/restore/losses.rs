@@ -22,7 +22,7 @@ impl Scene {
     /// Wipes all disks. The nodes must wait for an operator.
     pub(super) fn lose_all_disks(&mut self) -> Result<(), String> {
         for id in NODES {
-            self.wipe(id)?;
+            self.wipe(id);
         }
         self.pause(SECOND_US / 5, 3 * SECOND_US)?;
         self.check_waiting(&NODES)
@@ -34,7 +34,7 @@ impl Scene {
         let survivor = self.rng.pick(&NODES);
         let wiped = self.world.others(survivor);
         for id in &wiped {
-            self.wipe(*id)?;
+            self.wipe(*id);
         }
         let since_us = self.world.now_us();
         self.pause(0, SECOND_US)?;
@@ -56,7 +56,8 @@ impl Scene {
             return Err("grant without a majority: two disks are wiped".to_owned());
         }
         self.reached.push("two wiped disks wait");
-        self.wipe(survivor)
+        self.wipe(survivor);
+        Ok(())
     }
 
     pub(super) fn check_waiting(&self, empty: &[HostId]) -> Result<(), String> {

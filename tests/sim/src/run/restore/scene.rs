@@ -75,14 +75,11 @@ impl Scene {
     }
 
     /// Starts a machine again with an empty disk.
-    pub(super) fn wipe(&mut self, id: HostId) -> Result<(), String> {
+    pub(super) fn wipe(&mut self, id: HostId) {
         if self.world.places[&id].host.is_running() {
             self.world.power_off(id);
         }
-        if !self.world.replace_disk(id) {
-            return Err("no node can create a join token".to_owned());
-        }
+        self.world.replace_disk(id);
         self.world.start(id);
-        Ok(())
     }
 }

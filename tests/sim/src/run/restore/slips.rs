@@ -31,7 +31,7 @@ impl Scene {
         self.expect_majority("drill beside a leader")?;
 
         self.cut_off_old_nodes(true);
-        self.wipe(id)?;
+        self.wipe(id);
         self.steps(2 * SECOND_US)?;
         let members = self.world.seeds()[..1].to_vec();
         self.world.add_client(move |clients| async move {
