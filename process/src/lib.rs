@@ -1,5 +1,5 @@
 //! Process-level facilities that the server and the commands share: exit codes, stderr, secrets,
-//! file ownership and resource limits.
+//! file ownership, resource limits and removed settings.
 //!
 //! Absent by design: the other Evermind crates.
 
@@ -9,6 +9,7 @@
 pub mod escape;
 pub mod exit;
 pub mod file_owner;
+pub mod removed;
 pub mod runtime;
 pub mod secret;
 pub mod stderr;
