@@ -10,9 +10,9 @@
 )]
 
 mod accidents;
-mod earlier_flags;
 mod load;
 mod members;
 mod operator;
 mod procedures;
+mod removed_flags;
 mod upgrade;

@@ -23,12 +23,7 @@ pub(crate) fn start_previous(cluster: &TestCluster) {
 /// Stops a node with SIGTERM, once `cluster ok-to-stop` allows it.
 #[track_caller]
 pub(crate) fn stop(cluster: &TestCluster, node: &NodeProcess) {
-    stop_as(cluster, node, &cluster.name(node.id));
-}
-
-/// Like [`stop`], but gives the command `name`, which may be an id.
-#[track_caller]
-pub(crate) fn stop_as(cluster: &TestCluster, node: &NodeProcess, name: &str) {
+    let name = cluster.name(node.id);
     cluster.succeeds(&format!("cluster ok-to-stop {name} --wait 1m"));
     node.signal(Signal::SIGTERM);
     let status = node.exit(STEP_WITHIN);
