@@ -124,7 +124,7 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub joint: bool,
-    /// The node's timing profile: `lan` or `wan`. Empty for version 0.1.0.
+    /// The node's timing profile: `lan` or `wan`.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::timing, required = true))]
     pub timing: String,
@@ -150,7 +150,7 @@ pub struct ClusterInfo {
     /// change. Null unless this node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub failure_tolerance: Option<u64>,
-    /// The scheduled backups, as the responding node knows them. Absent in version 0.1.0.
+    /// The scheduled backups, as the responding node knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = BackupStatus, required = false))]
     pub backups: Option<BackupStatus>,

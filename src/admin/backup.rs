@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use evermind_client::{Client, Code};
+use evermind_client::Client;
 use evermind_storage::state_machine::{BackupFile, SNAPSHOT_BYTES_MAX, SnapshotError};
 
 use self::summary::Summary;
@@ -136,12 +136,7 @@ fn download(
                 Some(backup) => backup.next().await,
             }
         });
-        let chunk = chunk.map_err(|error| match error.code() {
-            Some(Code::NotFound) => Failure::new("this node cannot save backups")
-                .hint("release 0.1.0 has no backups: set --url to a node that is upgraded"),
-            _ => to_failure(error),
-        });
-        chunk.transpose()
+        chunk.map_err(to_failure).transpose()
     })
 }
 

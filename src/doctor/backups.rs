@@ -9,7 +9,7 @@ const CHECK: &str = "backups";
 const SCHEDULE: &str = "set --backup-dir on every node, to a directory or s3://BUCKET/PREFIX";
 const READ_LOG: &str = "search the nodes' logs for `scheduled backup failed`";
 
-/// Returns `None` if no node reports its backups, as in version 0.1.0.
+/// Returns `None` if no node reports its backups.
 pub(super) fn check<'a>(known: impl Iterator<Item = &'a ClusterInfo>) -> Option<Finding> {
     let nodes: Vec<_> = known
         .filter_map(|info| Some((info, info.backups?)))

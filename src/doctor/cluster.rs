@@ -48,10 +48,6 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
         let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
         Finding::error("disk", message, hint)
     }));
-    findings.extend(views::refused(&views).into_iter().map(|message| {
-        let hint = "restart that node with the new binary; a rollback is not possible after `evermind cluster upgrade`";
-        Finding::error("versions", message, hint)
-    }));
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     findings.extend(super::backups::check(known.clone()));

@@ -80,12 +80,8 @@ async fn explain(client: &Client, target: &Target, waiting: u64) -> String {
         Ok(text)
     };
     let blockers = async {
-        match client.blockers(target.lock()).await {
-            Ok(blockers) => Ok(reasons(target, &blockers.value)),
-            // An older node.
-            Err(error) if error.code() == Some(&Code::NotFound) => Ok(String::new()),
-            Err(error) => Err(error),
-        }
+        let blockers = client.blockers(target.lock()).await?;
+        Ok(reasons(target, &blockers.value))
     };
     let (queue, blockers) = tokio::join!(queue, blockers);
     let warn = |error: Error| {

@@ -221,7 +221,7 @@ impl Record {
         let (respond, response) = oneshot::channel();
         tokio::spawn(async move {
             let (event, changed) = match self.begin(&state).await {
-                Ok(event) => (event, change(Arc::clone(&state)).await),
+                Ok(event) => (Some(event), change(Arc::clone(&state)).await),
                 Err(problem) => (None, Err(problem)),
             };
             (self.outcome, self.created) = match &changed {
@@ -238,7 +238,7 @@ impl Record {
     }
 
     /// Writes the audit event before a change is made. If this fails, the change must not be made.
-    async fn begin<B: Backend>(&self, state: &AppState<B>) -> Result<Option<AuditId>, Problem> {
+    async fn begin<B: Backend>(&self, state: &AppState<B>) -> Result<AuditId, Problem> {
         let nothing_done = |why: &str| {
             Problem::new(
                 Code::NotReady,
@@ -256,26 +256,14 @@ impl Record {
             action: text(self.action),
             details: text(&fitted(self.details.clone())),
         };
-        let mut is_current = false;
-        loop {
-            let begun = state.backend.decide(Action::BeginAudit(entry.clone()));
-            match poll_or_timeout(state.limits.answer_margin, begun).await {
-                Some(Ok(decision)) => match decision.outcome {
-                    Outcome::Audited(event) => return Ok(Some(event)),
-                    other => return Err(nothing_done(&format!("{other:?}"))),
-                },
-                // Cluster version 1 has no audit log.
-                Some(Err(NodeError::NotUpgraded)) if is_current => return Ok(None),
-                // This node may not have applied the upgrade yet: catch up, and try again.
-                Some(Err(NodeError::NotUpgraded)) => {
-                    respond::read_table(state, Linearizable, |_| ()).await?;
-                    is_current = true;
-                }
-                Some(Err(NodeError::Unknown)) | None => {
-                    return Err(nothing_done("the cluster did not answer"));
-                }
-                Some(Err(error)) => return Err(error.into()),
-            }
+        let begun = state.backend.decide(Action::BeginAudit(entry));
+        match poll_or_timeout(state.limits.answer_margin, begun).await {
+            Some(Ok(decision)) => match decision.outcome {
+                Outcome::Audited(event) => Ok(event),
+                other => Err(nothing_done(&format!("{other:?}"))),
+            },
+            Some(Err(NodeError::Unknown)) | None => Err(nothing_done("the cluster did not answer")),
+            Some(Err(error)) => Err(error.into()),
         }
     }
 
@@ -368,7 +356,7 @@ pub(crate) async fn change<B: Backend>(
 
 /// Read the audit log
 ///
-/// The log has one event for each administrative change made at cluster version 2 or later, and
+/// The log has one event for each administrative change, and
 /// keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
 /// `after`.
 #[cfg_attr(test, utoipa::path(

@@ -267,7 +267,7 @@ async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
 }
 
 #[tokio::test]
-async fn the_end_of_the_hold_off_needs_cluster_version_2() {
+async fn an_operator_ends_the_hold_off() {
     let server = Server::upgraded().await;
     let path = "/admin/cluster/hold-off";
     assert_eq!(server.admin("DELETE", path, None).await.status, 204);

@@ -110,7 +110,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the other voters would have no
-    /// quorum and `force` is not set. Servers of version 0.1.0 skip this check and reject `force`.
+    /// quorum and `force` is not set.
     pub async fn change_member(&self, node: u64, request: &MemberRequest) -> Result<(), Error> {
         let call = Call::new(Method::PUT, format!("/admin/cluster/members/{node}"));
         self.execute(call.json(request)).await

@@ -28,7 +28,8 @@ impl KnownCluster {
         };
         let mut known = self.0.lock();
         let adopts = match &*known {
-            // Version 0.1.0 records no first token, and its successors name no ancestors.
+            // A cluster that was raised from version 1 has no first token, and a successor that
+            // release 0.2.0 restored names no ancestors.
             None => seen.first_token > 0,
             Some((known, _)) if known.id == seen.id => seen.first_token > known.first_token,
             Some((known, _)) => has_ancestor(response, known.id),

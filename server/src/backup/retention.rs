@@ -94,7 +94,7 @@ impl Retention<'_> {
 
     /// Returns the header of `file` if it is a scheduled backup of this cluster.
     fn own_header(&self, store: &Store, file: &Entry) -> Result<Option<BackupHeader>, Failure> {
-        // Version 0.1.0 did not put the cluster id in file names.
+        // A name without a cluster id counts too: the header decides.
         if !ending(file).is_some_and(|ending| ending == self.ending() || ending == SUFFIX) {
             return Ok(None);
         }

@@ -41,14 +41,11 @@ impl<'a> Liveness<'a> {
 
     /// Fails with the reason unless the cluster has its majority without the `stopped` nodes.
     pub(super) fn check_without(&self, stopped: &Nodes) -> Result<(), String> {
-        // Joint consensus needs a majority of both sets. Version 0.1.0 reports neither.
+        // Joint consensus needs a majority of both sets.
         let sets = self.cluster.voter_sets.iter();
         let mut sets: Vec<Nodes> = sets.map(|set| set.iter().copied().collect()).collect();
         if sets.is_empty() {
-            if self.cluster.joint {
-                return Err("a membership change is in progress".to_owned());
-            }
-            sets.push(self.voters(|_| true));
+            return Err("the leader reports no voters".to_owned());
         }
         // A requested removal can take effect at any moment.
         let staying = self.voters(|member| member.wanted == WantedRole::Voter);
@@ -113,7 +110,7 @@ mod tests {
             silence_ms: Some(if letter.is_uppercase() { 1_100 } else { 50 }),
             ..MemberInfo::default()
         };
-        let value = ClusterInfo {
+        let mut value = ClusterInfo {
             id: 1,
             role: NodeRole::Leader,
             leader: Some(1),
@@ -122,6 +119,10 @@ mod tests {
             joint: sets.len() > 1,
             ..ClusterInfo::default()
         };
+        if sets.is_empty() {
+            let voters = value.members.iter().filter(|member| member.voter);
+            value.voter_sets = vec![voters.map(|member| member.id).collect()];
+        }
         let sent = began.plus(Duration::from_secs(1));
         let response = Response {
             value,

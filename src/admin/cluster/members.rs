@@ -255,9 +255,10 @@ impl Operator<'_> {
         if role != WantedRole::Voter && !force {
             check_rest(&self.views, node)?;
         }
-        let mut request = MemberRequest {
+        let request = MemberRequest {
             role: role.clone(),
             replaces,
+            force,
             ..MemberRequest::default()
         };
         let leaves = replaces.or((role == WantedRole::Leaving).then_some(node));
@@ -266,11 +267,6 @@ impl Operator<'_> {
         match self.client.change_member(node, &request).await {
             // The node that leaves may exit before it responds, and the retry finds it gone.
             Err(error) if was_member && error.code() == Some(&Code::MemberNotFound) => {}
-            // Send `force` only when needed, because version 0.1.0 rejects the field.
-            Err(error) if force && error.code() == Some(&Code::ClusterConflict) => {
-                request.force = true;
-                self.client.change_member(node, &request).await?;
-            }
             changed => changed?,
         }
         let goal = Goal::Changed {
@@ -283,8 +279,8 @@ impl Operator<'_> {
     }
 }
 
-/// Fails if removing `node` from the voters would leave no quorum of live voters. Servers newer
-/// than version 0.1.0 check this too.
+/// Fails if removing `node` from the voters would leave no quorum of live voters. The server
+/// checks this too.
 fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
     let votes = |info: &ClusterInfo| info.members.iter().any(|m| m.id == node && m.voter);
     let quorum = Quorum::of(views).filter(|_| views::known(views).any(votes));

@@ -239,9 +239,6 @@ mod tests {
         let is_mixed = |one, other| views::mixed(&[one, other]).is_some();
         assert!(is_mixed(node(1, "aa", &[1, 2]), node(2, "bb", &[1, 2])));
         assert!(!is_mixed(node(1, "aa", &[1, 2]), node(4, "aa", &[4])));
-        // Version 0.1.0 reports no id.
-        assert!(is_mixed(node(1, "", &[1, 2]), node(4, "bb", &[4])));
-        assert!(!is_mixed(node(1, "", &[1, 2]), node(2, "bb", &[1, 2])));
     }
 
     #[test]

@@ -44,7 +44,7 @@ fn check_quorum(views: &[View]) -> Result<ExitCode, Failure> {
     if let Some(failure) = views::mixed(views) {
         return Err(failure);
     }
-    for message in [views::stalled(views), views::refused(views)].concat() {
+    for message in views::stalled(views) {
         say!("warning: {message}");
     }
     let Some(quorum) = Quorum::of(views) else {

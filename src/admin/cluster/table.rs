@@ -56,11 +56,7 @@ pub(super) fn render(views: &[View]) -> String {
         Some(quorum) => health(cluster, quorum, are_all_up),
         None => "unknown: the leader did not respond".to_owned(),
     };
-    // Version 0.1.0 reports neither an id, nor the cluster versions that the members support.
-    let has_cluster_versions =
-        |info: &ClusterInfo| info.members.iter().any(|member| member.level > 0);
-    let newest =
-        views::known(views).max_by_key(|info| (has_cluster_versions(info), info.applied_index));
+    let newest = views::known(views).max_by_key(|info| info.applied_index);
     let newest = newest.unwrap_or(cluster);
     let id = match newest.cluster_id.as_str() {
         "" => String::new(),

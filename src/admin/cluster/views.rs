@@ -108,25 +108,8 @@ pub(super) fn followed(views: &[View], own: &ClusterInfo) -> Option<u64> {
         }
     });
     // A node with a stalled disk may still get heartbeats, but cannot append entries.
-    let is_up = !is_cut_off && !own.disk_stalled && !is_refused(views, own);
+    let is_up = !is_cut_off && !own.disk_stalled;
     own.leader.filter(|_| is_up)
-}
-
-/// Returns `true` if `own` is from release 0.1.0, which reports no cluster id, and the cluster
-/// version has been raised.
-fn is_refused(views: &[View], own: &ClusterInfo) -> bool {
-    own.cluster_id.is_empty() && known(views).any(|info| info.level > own.level.max(1))
-}
-
-/// Describes each node whose release is too old for the cluster version.
-pub(crate) fn refused(views: &[View]) -> Vec<String> {
-    let ids = known(views).filter(|own| is_refused(views, own));
-    let ids: BTreeSet<_> = ids.map(|own| own.id).collect();
-    let message = |id| {
-        let node = label(views, id);
-        format!("the other nodes refuse {node}: its release is too old for the cluster version")
-    };
-    ids.into_iter().map(message).collect()
 }
 
 /// Returns `member` as it describes itself, if it has responded. The record of the other nodes is
@@ -181,7 +164,7 @@ pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
         .iter()
         .filter_map(|(endpoint, view)| Some((endpoint, &view.as_ref().ok()?.value)));
     nodes.clone().find_map(|(here, one)| {
-        let (there, other) = nodes.clone().find(|(_, other)| are_strangers(one, other))?;
+        let (there, other) = nodes.clone().find(|(_, other)| one.cluster_id != other.cluster_id)?;
         let failure = Failure::new(format!(
             "the addresses belong to different clusters: {} at {here}, and {} at {there}",
             one.label_of(one.id),
@@ -191,14 +174,4 @@ pub(crate) fn mixed(views: &[View]) -> Option<Failure> {
             nodes of the old cluster; otherwise correct --url or EVERMIND_BASE_URL";
         Some(failure.hint(hint).code(UNAVAILABLE))
     })
-}
-
-fn are_strangers(one: &ClusterInfo, other: &ClusterInfo) -> bool {
-    if !one.cluster_id.is_empty() && !other.cluster_id.is_empty() {
-        return one.cluster_id != other.cluster_id;
-    }
-    // Version 0.1.0 reports no id, but a restored cluster shares no member with the old one.
-    let is_shared = |id| other.members.iter().any(|member| member.id == id);
-    let have_members = !one.members.is_empty() && !other.members.is_empty();
-    have_members && !one.members.iter().any(|member| is_shared(member.id))
 }

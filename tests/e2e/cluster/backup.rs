@@ -292,8 +292,6 @@ fn a_lock_is_neither_adopted_nor_released_in_the_hold_off() {
 fn a_wait_outlasts_a_hold_off_that_an_operator_ends() {
     let cluster = TestCluster::start();
     cluster.client(1).take("kept", "keeper", 600_000);
-    // Cluster version 2 has begun once it has an audit event.
-    cluster.licence("team", &json!({}));
     let data_dir = cluster.dir().join("restored");
     restore(&save(&cluster), &data_dir, "--hold-off 2h");
     cluster.kill_all();

@@ -61,7 +61,7 @@ pub(crate) async fn download<B: Backend>(
 ///
 /// The cluster grants locks again at once. Clients of the old cluster may still use locks that the
 /// backup does not contain, so call this only after they have stopped or their leases have expired.
-/// Changes nothing if there is no hold-off. Requires cluster version 2.
+/// Changes nothing if there is no hold-off.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/admin/cluster/hold-off", operation_id = "endHoldOff",
     responses((status = 204, description = "The hold-off has ended, or there was none")),

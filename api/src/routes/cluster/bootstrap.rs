@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::Action;
 use evermind_lock::names::IdentityId;
 use evermind_lock::table::LockTable;
 use evermind_protocol::FirstKeyRequest;
-use evermind_raft::api::{Consistency, NodeError};
+use evermind_raft::api::Consistency;
 use http::{Request, Response};
 
 use crate::backend::Backend;
@@ -58,7 +57,6 @@ pub(crate) async fn create<B: Backend>(
 ///
 /// The key belongs to the built-in licence of the identity `default`, and can acquire and read. The
 /// request changes nothing if the key exists or was deleted, or if that licence was revoked.
-/// Requires cluster version 2.
 #[cfg_attr(test, utoipa::path(
     post, path = "/admin/cluster/first-key", operation_id = "addFirstApiKey",
     request_body(content = ref("#/components/schemas/FirstKeyRequest")),
@@ -79,19 +77,14 @@ pub(crate) async fn first_key<B: Backend>(
         }
         let hash = hash(wanted.api_key.as_bytes());
         let identity = IdentityId::new(BOOTSTRAP_IDENTITY).expect("the identity is valid");
-        let read = |table: &LockTable| {
-            let is_known = table.api_key(&hash).is_some() || table.is_refused(&hash, &identity);
-            (is_known, table.cluster_version())
+        let is_known = |table: &LockTable| {
+            table.api_key(&hash).is_some() || table.is_refused(&hash, &identity)
         };
-        match respond::read_table(&state, Consistency::Linearizable, read).await? {
-            (true, _) => Ok(respond::no_content()),
-            // A leader of version 0.1.0 accepts this action only from itself.
-            (false, CLUSTER_VERSION_MIN) => Err(NodeError::NotUpgraded.into()),
-            (false, _) => {
-                let action = Action::AddApiKey { hash, identity };
-                audit::change(&state, (operator, sender), action).await
-            }
+        if respond::read_table(&state, Consistency::Linearizable, is_known).await? {
+            return Ok(respond::no_content());
         }
+        let action = Action::AddApiKey { hash, identity };
+        audit::change(&state, (operator, sender), action).await
     };
     let added: Result<_, Problem> = added.await;
     added.map_err(|problem| problem.soften(wanted.soft_fail))

@@ -27,7 +27,7 @@ use crate::routes::audit::{Actor, Record, Sender};
 /// An empty node with an admitted name joins by itself, in the given role. A member that has the
 /// name keeps its role. With `leaving`, the name is no longer admitted, and the leader removes the
 /// members of that name; without `force`, only if the remaining voters have a reachable quorum.
-/// Repeating a request changes nothing. Requires cluster version 2.
+/// Repeating a request changes nothing.
 #[cfg_attr(test, utoipa::path(
     put, path = "/admin/cluster/names/{name}", operation_id = "changeName", params(param::NodeName),
     request_body(content = ref("#/components/schemas/NameRequest")),

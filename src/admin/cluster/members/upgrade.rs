@@ -1,7 +1,7 @@
 //! `evermind cluster upgrade`.
 //!
-//! The nodes' response to the request is no evidence: release 0.1.0 accepts it and does nothing,
-//! and release 0.2.0 does not check that the members are up.
+//! The nodes' response to the request is no evidence: release 0.2.0 does not check that the members
+//! are up.
 
 use std::time::Duration;
 
@@ -43,11 +43,7 @@ fn target(views: &[View], began: Moment, force: bool) -> Result<u8, String> {
     if cluster.level >= cluster_version {
         return Ok(cluster_version);
     }
-    // A node of release 0.1.0 reports the members' releases, but not what they support.
-    let is_old = |member: &MemberInfo| match member.level {
-        0 => member.version != env!("CARGO_PKG_VERSION"),
-        supported => supported < cluster_version,
-    };
+    let is_old = |member: &MemberInfo| member.level < cluster_version;
     let old = cluster.members.iter().filter_map(|recorded| {
         let reports = [views::self_report(views, recorded), recorded];
         let old = reports.into_iter().find(|report| is_old(report))?;
