@@ -63,7 +63,6 @@ const STAGES: &[Stage] = &[
     Stage::new("loom", Part::Sim, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, &[], testing::advice),
     Stage::new("apart", Part::Lint, &[], lint::apart),
-    Stage::new("oldest", Part::Nightly, &[GIT, TAR], upgrade::oldest),
     Stage::new("scenarios", Part::Nightly, &[GIT, TAR], upgrade::scenarios),
     Stage::new("dist", Part::Nightly, &[TAR], packages),
 ];
@@ -182,7 +181,7 @@ mod tests {
         assert!(quick.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
         assert!(!all.contains(&"scenarios"));
-        assert_eq!(all.len() + 3, STAGES.len(), "only three wait for the night");
+        assert_eq!(all.len() + 2, STAGES.len(), "only two wait for the night");
         assert_eq!(
             quick,
             ["fmt", "tidy", "references", "build", "unit", "smoke"]

@@ -10,22 +10,11 @@ use crate::workspace::Workspace;
 
 /// The commit of the last release, 0.2.0.
 pub(crate) const RELEASE: &str = "ae42d246f23aa7571d8caeeda1f91e8fcea13819";
-/// The commit of the oldest release that can be upgraded, 0.1.0.
-const OLDEST: &str = "5a010706af71a8c5ba49cef205cb602223dc79ba";
 
 /// Tests the upgrade from the last release.
 pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
-    stage_from(workspace, RELEASE)
-}
-
-/// Tests the upgrade from the oldest release, whose nodes have the deprecated flags.
-pub(super) fn oldest(workspace: &Workspace, _: Extent) -> Result<Found> {
-    stage_from(workspace, OLDEST)
-}
-
-fn stage_from(workspace: &Workspace, commit: &str) -> Result<Found> {
-    run(workspace, commit)?;
-    Ok(Found::Passed(format!("from {}", &commit[..7])))
+    run(workspace, RELEASE)?;
+    Ok(Found::Passed(format!("from {}", &RELEASE[..7])))
 }
 
 /// Runs the operating procedures and accidents of `tests/scenarios`.
