@@ -10,6 +10,7 @@
 //!
 //! All parts share the `state`.
 
+mod config;
 mod consensus;
 mod handle;
 mod leader;
@@ -23,32 +24,20 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod time;
+mod waiting;
 mod watch;
 mod writes;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
-use evermind_admission::limits::LISTINGS;
-use evermind_admission::{Pool, RoundRobin};
-use evermind_lock::command::{Acquire, Action, NodeId, SessionStep};
-use evermind_lock::names::{IdentityId, Resource};
-use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
-use evermind_lock::table::LockTable;
-use evermind_storage::blocking::BlockingExecutor;
-use tokio::sync::oneshot;
-use tokio::time::timeout;
-
+pub use self::config::{Environment, LogKept, NodeConfig, StartError, Timing};
+pub use self::handle::Node;
 pub use self::handle::metrics::NodeMetrics;
 pub use self::handle::remembered::Remembered;
-pub use self::lifecycle::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 pub use self::lifecycle::identity::SeedClient;
-pub use self::membership::enrolment::error::BootstrapError;
-pub use self::membership::enrolment::waiting::{BootstrapRequest, Waiting};
-pub use self::membership::succession::SuccessionError;
 pub use self::shared::shutdown::StopReason;
 pub use self::time::clock::{Clocks, SystemClocks};
+pub use self::waiting::error::BootstrapError;
+pub use self::waiting::succession::SuccessionError;
+pub use self::waiting::{BootstrapRequest, Waiting};
 pub use self::watch::{
     EventBatch, EventFilter, EventPosition, EventsLost, LockEventLog, Subscription,
 };
@@ -56,238 +45,3 @@ pub use self::writes::acquisition::Acquisition;
 pub use crate::peer::Survey;
 pub use evermind_storage::histogram::{BOUNDS_US, Distribution, Histogram};
 pub use evermind_storage::state_machine::BackupFile;
-
-use self::consensus::Raft;
-use self::membership::history_store::HistoryStore;
-use self::reads::read_barrier::ReadBarrier;
-use self::shared::shutdown::Resources;
-use self::state::NodeState;
-use self::writes::keep_alives::KeepAlives;
-use self::writes::write_limits::{WriteLimits, forcing_tenant};
-use crate::api::{Consistency, NodeError};
-use crate::peer::PeerClient;
-
-const DETACH_MAX: Duration = Duration::from_secs(1);
-
-/// Time that an action waits for the first entries of a new cluster.
-const INITIALIZED_WITHIN: Duration = Duration::from_secs(5);
-
-/// A handle to a running Raft node. Cheap to clone.
-#[derive(Clone)]
-pub struct Node {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    state: Arc<NodeState>,
-    raft: Raft,
-    peers: PeerClient,
-    histories: Arc<HistoryStore>,
-    read_barrier: ReadBarrier,
-    keep_alives: KeepAlives,
-    write_limits: WriteLimits,
-    /// True once a linearizable read has succeeded since the start.
-    is_caught_up: Arc<AtomicBool>,
-    timing: &'static str,
-    executor: Arc<dyn BlockingExecutor>,
-    queued_listings: Pool,
-    listings: RoundRobin,
-    resources: Resources,
-}
-
-impl Node {
-    /// Submits a request to acquire a lock in the namespace of `identity`. Dropping the returned
-    /// [`Acquisition`] cancels the request, unless [`Acquisition::delivered`] was called.
-    pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
-        let resource = Resource {
-            identity: identity.clone(),
-            key: acquire.claim.keys.first().clone(),
-        };
-        let key_count = acquire.claim.keys.count();
-        let limit = self.inner.write_limits.for_acquire(identity, key_count);
-        Acquisition::start(&self.inner.state.writer, acquire, resource, limit)
-    }
-
-    /// Replicates any action except an acquire, and returns the state machine's result. Once
-    /// proposed, the action takes effect even if the client disconnects.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] after 5 s without a leader; [`NodeError::Unknown`] after 10 s
-    /// without a result; [`NodeError::NotUpgraded`], [`NodeError::TooManyOperations`] or
-    /// [`NodeError::Stopping`] if the action cannot be submitted.
-    pub async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
-        let state = &self.inner.state;
-        // An API key from before the plan of the bootstrap would allow grants that ignore the plan.
-        let is_initialized = || state.table.read(|table| table.global_prefix().is_some());
-        if !is_initialized() {
-            let mut applied = state.applied.subscribe();
-            let initialized = timeout(INITIALIZED_WITHIN, applied.wait_for(|_| is_initialized()));
-            if initialized.await.is_err() {
-                return Err(NodeError::no_leader());
-            }
-        }
-        // Refuse this outside the log, because an older member could not even read the entry.
-        if let Action::RaiseClusterVersion(cluster_version) = action
-            && let Some((node, cluster_version)) =
-                state.peers.older_than(cluster_version).or_else(|| {
-                    state.table.read(|table| {
-                        let old = table
-                            .members()
-                            .find(|member| member.info.cluster_version < cluster_version);
-                        old.map(|member| (member.node, member.info.cluster_version))
-                    })
-                })
-        {
-            let refusal = Refusal::Member(MemberRefusal::TooOld {
-                node,
-                cluster_version,
-            });
-            return Ok(Decision {
-                log_index: state.applied_index(),
-                outcome: Outcome::Refused(refusal),
-            });
-        }
-        if let Some(identity) = forcing_tenant(&action).cloned() {
-            return Box::pin(self.decide_for(&identity, action)).await;
-        }
-        state.writer.decide(action).await
-    }
-
-    /// Replicates a tenant's action other than an acquire, and returns the state machine's result.
-    /// If `identity` is at its limit of operations in progress on this node, the action is queued
-    /// until there is capacity.
-    ///
-    /// # Errors
-    /// See [`decide`](Self::decide). Also fails with [`NodeError::TooManyOperations`] if the action
-    /// stays queued for 5 s.
-    pub async fn decide_for(
-        &self,
-        identity: &IdentityId,
-        action: Action,
-    ) -> Result<Decision, NodeError> {
-        let state = &self.inner.state;
-        let limit = self.inner.write_limits.for_action(identity, &action);
-        let admitted = match limit.try_enter() {
-            Some(admitted) => admitted,
-            // Boxed, so that the usual path has a small future.
-            None => Box::pin(state.writer.admit(limit)).await?,
-        };
-        if let Action::Session(command) = &action
-            && command.step == SessionStep::KeepAlive
-        {
-            let keep_alives = &self.inner.keep_alives;
-            return keep_alives
-                .keep(identity, command.caller, command.id, admitted.permit)
-                .await;
-        }
-        state.writer.decide_admitted(action, admitted).await
-    }
-
-    /// Returns `true` if clients should send their session keep-alives to another node: this node
-    /// is the leader of a healthy multi-node cluster, and receives about 300 or more per second.
-    pub fn sheds_keep_alives(&self) -> bool {
-        self.inner.keep_alives.is_busy() && self.leader() == Some(self.id()) && {
-            let status = self.status();
-            status.members.len() > 1 && status.is_healthy() == Some(true)
-        }
-    }
-
-    /// Returns the wall-clock time for licence and token expiry, in ms since 1970. This is the
-    /// machine's time, capped if it is more than an hour ahead of the replicated wall-clock time.
-    pub fn wall_ms(&self) -> u64 {
-        self.inner.state.clock.wall_ms()
-    }
-
-    /// Runs `read` on this node's lock table, which may lag behind the leader's. No log entry is
-    /// applied meanwhile, so `read` must be short. For a linearizable read, first call
-    /// [`wait_for`](Self::wait_for).
-    pub fn read_local<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
-        self.inner.state.table.read(read)
-    }
-
-    /// Runs a list request on a background thread. List requests run one at a time, in round-robin
-    /// order of their identities (tenants).
-    async fn run_listing<T: Send + 'static>(
-        &self,
-        identity: &IdentityId,
-        list: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, NodeError> {
-        let Ok(queued) = self.inner.queued_listings.take(identity) else {
-            return Err(NodeError::TooManyListings);
-        };
-        let permit = self.inner.listings.acquire(Some(identity)).await;
-        drop(queued);
-        let (done, page) = oneshot::channel();
-        let executor = Arc::clone(&self.inner.executor);
-        let list = move || {
-            // The pause keeps back-to-back listings from occupying a CPU core.
-            let mut pause = executor.throttle(LISTINGS.time_divisor);
-            let _ = done.send(list());
-            pause();
-            drop(permit);
-        };
-        self.inner.executor.spawn("listing", Box::new(list));
-        // The sender is dropped only when the process exits.
-        page.await.map_err(|_| NodeError::Stopping)
-    }
-
-    /// Waits until this node's lock table can serve a read with the given `consistency`.
-    pub async fn wait_for(&self, consistency: Consistency) -> Result<(), NodeError> {
-        match consistency {
-            Consistency::Linearizable => self.inner.read_barrier.wait().await,
-            Consistency::Stale => Ok(()),
-        }
-    }
-
-    /// Returns `true` if this node can serve clients: it has a leader, has applied everything that
-    /// was committed when it started, and its disk is not stalled.
-    pub fn is_ready(&self) -> bool {
-        let state = &self.inner.state;
-        !state.shutdown.has_begun()
-            && self.inner.is_caught_up.load(Ordering::Acquire)
-            && state.leader().leader(state.id).is_some()
-    }
-
-    /// Returns the cluster time (the replicated lease clock) of the last applied entry, in ms.
-    pub fn cluster_ms(&self) -> u64 {
-        self.inner.state.clock.applied_ms()
-    }
-
-    /// Returns [`Node::cluster_ms`] plus the time since the node applied that entry, in ms. The
-    /// result can decrease after a failover, so it must not decide anything.
-    pub fn current_cluster_ms(&self) -> u64 {
-        self.inner.state.clock.current_ms()
-    }
-
-    /// Waits for a fatal error, such as a disk failure or rejection by the peers. The caller should
-    /// then exit with an error, or start the node again if [`StopReason::restarts`].
-    pub async fn stopped(&self) -> StopReason {
-        let inner = &self.inner;
-        let reason = inner.state.shutdown.requested().await;
-        inner.resources.mark(&*inner.executor, reason).await
-    }
-
-    /// Stops the node. Acknowledged writes are already durable; pending operations fail. First
-    /// spends up to 1 s marking this node's queued acquires as disconnected: they keep their queue
-    /// position for 3 s, so that their clients can reconnect to another node.
-    pub async fn shutdown(&self) {
-        let inner = &self.inner;
-        self.detach_waiting().await;
-        inner.state.shutdown.begin();
-        inner.state.writer.lock().stop();
-        if let Err(error) = inner.raft.shutdown().await {
-            tracing::warn!(%error, "consensus did not shut down cleanly");
-        }
-        inner.resources.close().await;
-    }
-
-    async fn detach_waiting(&self) {
-        let state = &self.inner.state;
-        let action = Action::DetachNode {
-            node: state.id,
-            incarnation: state.incarnation,
-        };
-        // Ordered after everything that this node has sent, including its last client disconnects.
-        let _ = timeout(DETACH_MAX, state.writer.decide(action)).await;
-    }
-}

@@ -10,7 +10,7 @@ use evermind_storage::types::TypeConfig;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
 
-use super::lifecycle::config::{StartError, Timing};
+use super::config::{StartError, Timing};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -18,7 +18,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),
-        // `tasks::heartbeats` sends the heartbeats. openraft derives two times from this value: the
+        // `leader::heartbeats` sends the heartbeats. openraft derives two times from this value: the
         // heartbeat timeout (3/4 of it), and its tick interval (13/64 of it; see `elections`).
         heartbeat_interval: millis(timing.election_min).saturating_sub(1),
         enable_heartbeat: false,

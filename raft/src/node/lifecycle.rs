@@ -1,6 +1,5 @@
-//! Configuration, startup and shutdown of a node.
+//! The start of a node: opens its storage, connects its parts, and spawns its tasks.
 
-pub(super) mod config;
 pub(super) mod identity;
 pub(super) mod start;
 pub(super) mod storage;

@@ -7,4 +7,3 @@ pub(super) mod joining;
 pub(super) mod members;
 pub(super) mod own_name;
 pub(super) mod seeds;
-pub(super) mod succession;

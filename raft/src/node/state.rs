@@ -11,7 +11,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineHandle};
 use tokio::sync::{Notify, watch};
 
-use super::handle::metrics::Counters;
+use super::shared::counters::Counters;
 use super::shared::deadline_waker::DeadlineWaker;
 use super::shared::leader_hint::LeaderHint;
 use super::shared::leader_liveness::LeaderLiveness;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use evermind_storage::state_machine::{BackupOrigin, BackupStream};
 
+use super::Node;
 use crate::api::NodeError;
-use crate::node::Node;
 
 impl Node {
     /// Starts streaming a backup that includes every operation completed before this call. Writes

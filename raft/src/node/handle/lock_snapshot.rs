@@ -8,9 +8,10 @@ use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
 
+use super::Node;
 use crate::api::NodeError;
 use crate::node::state::applied_index;
-use crate::node::{EventPosition, LockEventLog, Node};
+use crate::node::watch::{EventPosition, LockEventLog};
 
 impl Node {
     /// Returns the cluster id. A restore from backup changes it, which invalidates event positions.

@@ -5,49 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use evermind_lock::limits::{
     API_KEYS_MAX, CLIENTS_MAX, IDEMPOTENCY_KEYS_MAX, LOCKS_MAX, SESSIONS_MAX,
 };
-use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::table::LockTable;
 use evermind_storage::disk;
 use evermind_storage::histogram::Distribution;
 
-use crate::node::Node;
-
-/// Counters since the node started. Only the leader counts lock events, so the sum over all nodes
-/// is correct.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    grants: AtomicU64,
-    releases: AtomicU64,
-    expiries: AtomicU64,
-    forced_releases: AtomicU64,
-    leader_changes: AtomicU64,
-}
-
-impl Counters {
-    pub(crate) fn count(&self, events: &[(u64, LockEvent)]) {
-        for (_, event) in events {
-            let counter = match event.change {
-                LockChange::Granted(..) => &self.grants,
-                LockChange::Released(_) => &self.releases,
-                LockChange::Expired(_) => &self.expiries,
-                LockChange::ForceReleased(_) => &self.forced_releases,
-                LockChange::Queued(_)
-                | LockChange::WaitEnded(..)
-                | LockChange::Extended(_)
-                | LockChange::DelayEnded(_)
-                | LockChange::Downgraded(_)
-                | LockChange::LimitChanged(_)
-                | LockChange::SessionEnded(_)
-                | LockChange::Used(_) => continue,
-            };
-            counter.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn leader_changed(&self) {
-        self.leader_changes.fetch_add(1, Ordering::Relaxed);
-    }
-}
+use super::Node;
 
 /// A node's counters and gauges. Lock grants, releases and expiries are counted only while the node
 /// is the leader.

@@ -1,6 +1,6 @@
 //! Counts the records that a node keeps about other nodes, for leak tests.
 
-use crate::node::Node;
+use super::Node;
 
 /// The sizes of the collections in which a node keeps one record per cluster member. Tests use them
 /// to check that a removed member leaves no state behind.

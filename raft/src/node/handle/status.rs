@@ -9,8 +9,8 @@ use evermind_lock::table::LockTable;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
+use super::Node;
 use crate::api::{ClusterStatus, MemberStatus, Role, WantedRole};
-use crate::node::Node;
 use crate::node::membership::members;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::peer::ReadIndexError;

@@ -1,7 +1,7 @@
 //! Enables openraft's ticks only while an election may be due.
 //!
 //! openraft checks for a silent leader 25 times a second, and each tick wakes the CPU. A leader
-//! needs no ticks, because `tasks::heartbeats` sends its heartbeats. A follower needs them only
+//! needs no ticks, because `leader::heartbeats` sends its heartbeats. A follower needs them only
 //! when the leader's lease expires, or during a leadership transfer.
 //!
 //! A node with leader priority 0 delays its candidacy, so that the others campaign first.
@@ -16,8 +16,8 @@ use openraft::errors::Fatal;
 use openraft::{RaftState, ServerState};
 use tokio::time::{Instant, sleep};
 
+use crate::node::config::Timing;
 use crate::node::consensus::Raft;
-use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 
 /// openraft's election timer is enabled this long before the election timeout can expire.

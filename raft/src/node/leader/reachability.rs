@@ -16,8 +16,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep};
 
+use crate::node::config::Timing;
 use crate::node::consensus::{Raft, is_quorum};
-use crate::node::lifecycle::config::Timing;
 use crate::node::state::NodeState;
 use crate::peer::{PeerClient, ReadIndexError};
 

@@ -8,50 +8,12 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
-use crate::api::NodeError;
-use crate::node::Node;
 use crate::node::consensus::Raft;
-use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::shared::preferences::Preferences;
 use crate::node::state::NodeState;
 
-const TRANSFER_MAX: Duration = Duration::from_secs(3);
+pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(3);
 const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
-
-impl Node {
-    /// If this node is the leader, transfers leadership to the voter with the longest log (voters
-    /// with leader priority 0 come last). Waits up to 3 s for the election; a failure is logged.
-    pub async fn transfer_leadership(&self) {
-        if let Err(why) = transfer(&self.inner.raft, &self.inner.state, None).await {
-            tracing::warn!(%why, "leadership was not transferred");
-        }
-    }
-
-    /// Makes the current leader transfer leadership to `to`, or to the voter with the longest log.
-    ///
-    /// # Errors
-    /// [`NodeError::NoLeader`] if this node has no usable leader; [`NodeError::NotTransferred`] if
-    /// `to` is not a voter, there is no other voter, or the target is not elected within 3 s.
-    pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), NodeError> {
-        let state = &self.inner.state;
-        let has_other_voter = || {
-            let members = self.status().members;
-            members.iter().any(|m| m.voter && m.id != state.id)
-        };
-        let transferred = match state.leader() {
-            LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
-                Err("there is no other voter".to_owned())
-            }
-            LeaderHint::Local { .. } => transfer(&self.inner.raft, state, to).await,
-            LeaderHint::Remote { leader, .. } => {
-                let within = 2 * TRANSFER_MAX;
-                self.inner.peers.hand_over(leader, to, within).await
-            }
-            LeaderHint::None | LeaderHint::NotServing { .. } => return Err(NodeError::no_leader()),
-        };
-        transferred.map_err(NodeError::NotTransferred)
-    }
-}
 
 /// Transfers leadership to `to`, or else to the best other voter, if any. Fails if `to` is not a
 /// voter or the target is not elected within 3 s.

@@ -11,10 +11,10 @@ use evermind_lock::table::Frozen;
 use evermind_storage::data_dir::{DataDir, DiskHistory, Enrolment};
 use evermind_storage::entry::LogIdRecord;
 
-use super::config::{Environment, NodeConfig, StartError, Timing};
+use crate::node::config::{Environment, NodeConfig, StartError, Timing};
 use crate::node::membership::admission::NoMembers;
 use crate::node::membership::enrolment;
-use crate::node::membership::succession::{self, SuccessionError};
+use crate::node::waiting::succession::{self, SuccessionError};
 use crate::peer::{self, AddressBook, Connect, PeerEndpoint, Secret, Survey, Wrap, survey_all};
 
 /// Asks seeds (`host:port`) about their clusters, before a node has started. A call asks every IP

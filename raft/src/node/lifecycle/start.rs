@@ -17,28 +17,31 @@ use evermind_storage::state_machine::{
 };
 use parking_lot::Mutex;
 
-use super::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 use super::identity::{check_certificate, enrol, first_addresses, identity, in_environment, info};
 use super::storage::{Storage, open_dir};
+use crate::node::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 use crate::node::consensus::{self, Raft, initialize};
-use crate::node::leader::elections;
+use crate::node::handle::resources::{BackgroundTasks, Resources};
+use crate::node::handle::{Inner, Node};
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
-use crate::node::leader::leadership;
+use crate::node::leader::leader_watch;
 use crate::node::leader::reachability::Reachability;
 use crate::node::leader::rewind;
+use crate::node::leader::{elections, heartbeats};
 use crate::node::membership::admission::PeerAdmission;
 use crate::node::membership::history_store::HistoryStore;
 use crate::node::membership::seeds::Seeds;
 use crate::node::membership::{members, own_name};
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
-use crate::node::shared::shutdown::{BackgroundTasks, Resources, SharedCheckpoints, StopReason};
+use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
+use crate::node::tasks;
+use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::proposer;
 use crate::node::writes::write_limits::WriteLimits;
 use crate::node::writes::writer::ProposerQueue;
-use crate::node::{Inner, Node, tasks};
 use crate::peer::{self, AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
 
 impl Node {
@@ -304,7 +307,7 @@ fn start_cluster_tasks(
     background.spawn(elections);
     let leader_tasks = LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
     background.spawn(leader_tasks.run());
-    background.spawn(tasks::heartbeats::run(raft.clone(), timing.heartbeat));
+    background.spawn(heartbeats::run(raft.clone(), timing.heartbeat));
     background.spawn(tasks::disk_stall::step_down(
         Arc::clone(&state),
         raft.clone(),
@@ -318,7 +321,7 @@ fn start_cluster_tasks(
         timing,
     };
     background.spawn(reachability.run());
-    background.spawn(leadership::run(state, raft, peers, timing));
+    background.spawn(leader_watch::run(state, raft, peers, timing));
 }
 
 fn start_snapshot_tasks(

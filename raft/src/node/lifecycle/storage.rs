@@ -15,7 +15,7 @@ use evermind_storage::state_machine::{
     Applied, Checkpointer, LogExtent, Observer, Progress, StateMachine, StateMachineOptions,
 };
 
-use super::config::{Environment, NodeConfig, StartError};
+use crate::node::config::{Environment, NodeConfig, StartError};
 use crate::node::membership::history_store::HistoryStore;
 use crate::node::state::NodeState;
 

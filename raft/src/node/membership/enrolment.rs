@@ -13,13 +13,11 @@
 mod backup;
 mod checks;
 mod coordinator;
-pub(crate) mod error;
 mod initial_members;
 mod join;
 mod newcomer;
 #[cfg(test)]
 mod tests;
-pub(crate) mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +31,7 @@ use tokio::time::Instant;
 use self::coordinator::Committed;
 use self::newcomer::Newcomer;
 use super::admission::NoMembers;
-use crate::node::lifecycle::config::{Environment, NodeConfig, StartError, Timing};
+use crate::node::config::{Environment, NodeConfig, StartError, Timing};
 use crate::peer::{PeerEndpoint, serve_questions};
 
 /// Waits until the data directory belongs to a cluster. Returns the addresses of the other members,

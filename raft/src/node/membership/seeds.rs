@@ -12,11 +12,11 @@ use evermind_storage::data_dir::{ClusterId, DataDir, DataDirError, LocalMember, 
 use evermind_storage::disk::Disk;
 use tokio::time::{Instant, sleep};
 
-use super::enrolment::waiting::Waiting;
-use super::succession;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::shared::shutdown::StopReason;
 use crate::node::state::NodeState;
+use crate::node::waiting::Waiting;
+use crate::node::waiting::succession;
 use crate::peer::{Contact, PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
 
 /// The pause between two surveys doubles from the first value to the second.

@@ -2,28 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use evermind_lock::command::NodeId;
-use evermind_storage::blocking::{BlockingExecutor, offload};
-use evermind_storage::data_dir::{
-    DataDir, DataDirError, JOIN_THE_NEWER_CLUSTER, Mark, REPLACE_OR_RESTORE,
-};
-use evermind_storage::disk::Disk;
-use evermind_storage::log::{LogFailure, LogStore};
-use evermind_storage::state_machine::{CheckpointTask, TableError};
+use evermind_storage::data_dir::{DataDirError, JOIN_THE_NEWER_CLUSTER, REPLACE_OR_RESTORE};
+use evermind_storage::log::LogFailure;
+use evermind_storage::state_machine::TableError;
 use evermind_storage::types::TypeConfig;
 use openraft::errors::Fatal;
-use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-use crate::peer::PeerServer;
-
-/// Time that a stopping node waits for its disk to store a [`Mark`].
-const MARK_WITHIN: Duration = Duration::from_secs(5);
 
 /// A fatal error that stops a running node.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -78,7 +64,7 @@ pub enum StopReason {
     },
 }
 
-fn with_cause(error: &DataDirError) -> String {
+pub(crate) fn with_cause(error: &DataDirError) -> String {
     let cause = std::error::Error::source(error);
     cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
@@ -160,74 +146,5 @@ impl Shutdown {
 
     pub(crate) fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::Acquire)
-    }
-}
-
-/// The shared handle of the task that writes checkpoints; `None` after shutdown.
-pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
-
-#[derive(Default)]
-pub(crate) struct BackgroundTasks {
-    tasks: TaskTracker,
-    end: CancellationToken,
-}
-
-impl BackgroundTasks {
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let end = self.end.clone();
-        self.tasks.spawn(async move {
-            tokio::select! {
-                () = end.cancelled() => {}
-                () = task => {}
-            }
-        });
-    }
-}
-
-/// The node's server, tasks and storage, which are closed at shutdown in field order.
-pub(crate) struct Resources {
-    pub(crate) server: Mutex<Option<PeerServer>>,
-    pub(crate) background: BackgroundTasks,
-    pub(crate) checkpoints: SharedCheckpoints,
-    pub(crate) log: LogStore,
-    pub(crate) disk: Arc<dyn Disk>,
-    /// Keeps the data directory locked until everything else is closed.
-    pub(crate) dir: DataDir,
-}
-
-impl Resources {
-    /// Marks the data directory if `reason` affects the next start. Returns the reason to report.
-    pub(crate) async fn mark(
-        &self,
-        executor: &dyn BlockingExecutor,
-        reason: StopReason,
-    ) -> StopReason {
-        let mark = match reason {
-            StopReason::Removed => Mark::Removed,
-            StopReason::Superseded { .. } => Mark::Superseded,
-            _ => return reason,
-        };
-        let (disk, path) = (Arc::clone(&self.disk), self.dir.path().to_owned());
-        let written = offload(executor, "mark", move || mark.write(&*disk, &path));
-        let error = match timeout(MARK_WITHIN, written).await {
-            Ok(Ok(())) if mark == Mark::Removed => return StopReason::SetAside,
-            Ok(Ok(())) => return reason,
-            Ok(Err(error)) => with_cause(&error),
-            Err(_) => "the disk is stalled".to_owned(),
-        };
-        tracing::error!(?mark, error, "cannot mark the data directory");
-        reason
-    }
-
-    pub(crate) async fn close(&self) {
-        drop(self.server.lock().take());
-        self.background.end.cancel();
-        self.background.tasks.close();
-        self.background.tasks.wait().await;
-        let checkpoints = self.checkpoints.lock().take();
-        if let Some(checkpoints) = checkpoints {
-            checkpoints.stop().await;
-        }
-        self.log.shutdown().await;
     }
 }

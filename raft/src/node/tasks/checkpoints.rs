@@ -1,13 +1,16 @@
 //! Requests checkpoints of the lock table.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::{CheckpointTask, StateMachineHandle};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::node::shared::shutdown::SharedCheckpoints;
+/// The shared handle of the task that writes checkpoints; `None` after shutdown.
+pub(crate) type SharedCheckpoints = Arc<Mutex<Option<CheckpointTask>>>;
 
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 

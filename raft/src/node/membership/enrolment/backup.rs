@@ -14,9 +14,9 @@ use evermind_storage::restore::{NewCluster, OldState, default_hold_off_ms, write
 use evermind_storage::state_machine::BackupFile;
 
 use super::checks::first_token;
-use super::error::BootstrapError;
-use super::waiting::BootstrapRequest;
-use crate::node::lifecycle::config::{Environment, StartError};
+use crate::node::config::{Environment, StartError};
+use crate::node::waiting::BootstrapRequest;
+use crate::node::waiting::error::BootstrapError;
 
 /// The state of a successor, ready to be written.
 pub(super) struct Restore {

@@ -23,12 +23,12 @@ use tokio::time::{sleep, sleep_until};
 
 use super::backup::Restore;
 use super::checks;
-use super::error::BootstrapError;
 use super::initial_members::survey_members;
 use super::newcomer::Newcomer;
-use super::waiting::BootstrapRequest;
-use crate::node::lifecycle::config::StartError;
-use crate::node::membership::succession;
+use crate::node::config::StartError;
+use crate::node::waiting::BootstrapRequest;
+use crate::node::waiting::error::BootstrapError;
+use crate::node::waiting::succession;
 use crate::peer::{EnrolReply, EnrolRequest, Surveyed, ask};
 
 /// Timeout for a member's reply, which follows a durable write.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use evermind_lock::command::NodeId;
 use futures_util::future::join_all;
 
-use super::error::BootstrapError;
 use super::newcomer::Newcomer;
+use crate::node::waiting::error::BootstrapError;
 use crate::peer::{Contact, Succession, SurveyError, Surveyed, survey};
 
 /// Surveys the members. Fails unless each of them responds, and none has a cluster.

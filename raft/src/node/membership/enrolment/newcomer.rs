@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::waiting::Waiting;
-use crate::node::lifecycle::config::Environment;
+use crate::node::config::Environment;
 use crate::node::membership::admission::NoMembers;
+use crate::node::waiting::Waiting;
 use crate::peer::{EnrolReply, EnrolRequest, PeerEndpoint, Succession, Survey};
 
 pub(super) struct Newcomer<'a> {

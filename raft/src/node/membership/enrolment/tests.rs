@@ -12,12 +12,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::checks::{clocks, first_token, planned};
-use super::error::BootstrapError;
 use super::newcomer::Newcomer;
-use super::waiting::Waiting;
-use crate::node::lifecycle::config::Environment;
+use crate::node::config::Environment;
 use crate::node::membership::admission::NoMembers;
 use crate::node::testing;
+use crate::node::waiting::Waiting;
+use crate::node::waiting::error::BootstrapError;
 use crate::peer::{
     AddressBook, CertificateNames, Contact, EnrolReply, EnrolRequest, PeerEndpoint, Survey,
     Surveyed,

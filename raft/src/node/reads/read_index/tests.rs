@@ -23,8 +23,8 @@ use openraft::{EmptyNode, OptionalSend, ReadPolicy};
 use tokio::sync::{mpsc, oneshot};
 
 use super::confirmed;
+use crate::node::config::Timing;
 use crate::node::consensus::{Raft, config, initialize};
-use crate::node::lifecycle::config::Timing;
 use crate::node::testing;
 use crate::peer::HeartbeatAcks;
 

@@ -1,6 +1,6 @@
 //! The errors of a bootstrap request.
 
-use crate::node::membership::succession::SuccessionError;
+use super::succession::SuccessionError;
 
 /// The reason why a bootstrap request created no cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

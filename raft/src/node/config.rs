@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::membership::enrolment::waiting::Waiting;
-use crate::node::time::clock::{Clocks, SystemClocks};
+use super::time::clock::{Clocks, SystemClocks};
+use super::waiting::Waiting;
 use crate::peer::{Connect, Listen, PeerConfig, Secret, Tcp, Wrap};
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{KeyHash, NodeId};

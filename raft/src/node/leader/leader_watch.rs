@@ -10,8 +10,8 @@ use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout};
 
+use crate::node::config::Timing;
 use crate::node::consensus::Raft;
-use crate::node::lifecycle::config::Timing;
 use crate::node::shared::leader_hint::LeaderHint;
 use crate::node::shared::leader_liveness::LAG_MAX;
 use crate::node::shared::shutdown::StopReason;

@@ -1,4 +1,8 @@
-//! The handle through which the server talks to a node that has no cluster yet.
+//! The handle through which the server talks to a node that has no cluster yet, and the
+//! reasons for which a new cluster must not start.
+
+pub(super) mod error;
+pub(super) mod succession;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::error::BootstrapError;
+use self::error::BootstrapError;
 use crate::log_throttle::LogThrottle;
 
 const BOOTSTRAP_WITHIN: Duration = Duration::from_secs(30);
