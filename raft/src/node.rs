@@ -8,7 +8,22 @@
 //! 3. The leader's `cluster_clock` adds a timestamp, and consensus replicates the entry.
 //! 4. Every node applies the entry. The node that has the client's connection then responds.
 //!
-//! All parts share the `state`.
+//! The modules form layers. Outside tests, a module imports only from the rows below its own.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | `lifecycle` | the start: opens the storage, connects the parts, and spawns the tasks |
+//! | `handle`, `peer_handler` | the entry points for clients ([`Node`]) and for peers |
+//! | `state`, `tasks` | `NodeState`, which holds the shared parts; the maintenance tasks |
+//! | `membership` | bootstrap, joins, membership changes, and the admission of peers |
+//! | `leader`, `reads` | elections and the leader's work; linearizable reads |
+//! | `writes` | the path of an operation |
+//! | `shared`, `consensus` | the data that tasks share; openraft's configuration |
+//! | `config` | settings, timing profiles and startup errors |
+//! | `time`, `watch`, `waiting` | clocks; lock events; the handle to a node without a cluster |
+//!
+//! Only the first two rows see `NodeState`. A task takes just the parts that it uses: `Replica`,
+//! `Leadership`, `PeerDirectory`, `Shutdown` or `Writer`.
 
 mod config;
 mod consensus;
@@ -33,7 +48,7 @@ pub use self::handle::Node;
 pub use self::handle::metrics::NodeMetrics;
 pub use self::handle::remembered::Remembered;
 pub use self::lifecycle::identity::SeedClient;
-pub use self::shared::shutdown::StopReason;
+pub use self::shared::StopReason;
 pub use self::time::clock::{Clocks, SystemClocks};
 pub use self::waiting::error::BootstrapError;
 pub use self::waiting::succession::SuccessionError;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use evermind_admission::limits::LISTINGS;
 use evermind_admission::{Pool, RoundRobin};
-use evermind_lock::command::{Acquire, Action, NodeId, SessionStep};
+use evermind_lock::command::{Acquire, Action, SessionStep};
 use evermind_lock::names::{IdentityId, Resource};
 use evermind_lock::outcome::{Decision, MemberRefusal, Outcome, Refusal};
 use evermind_lock::table::LockTable;
@@ -26,7 +26,7 @@ use self::resources::Resources;
 use super::consensus::Raft;
 use super::membership::history_store::HistoryStore;
 use super::reads::read_barrier::ReadBarrier;
-use super::shared::shutdown::StopReason;
+use super::shared::StopReason;
 use super::state::NodeState;
 use super::writes::acquisition::Acquisition;
 use super::writes::keep_alives::KeepAlives;
@@ -85,9 +85,9 @@ impl Node {
     pub async fn decide(&self, action: Action) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
         // An API key from before the plan of the bootstrap would allow grants that ignore the plan.
-        let is_initialized = || state.table.read(|table| table.global_prefix().is_some());
+        let is_initialized = || state.replica.is_initialized();
         if !is_initialized() {
-            let mut applied = state.applied.subscribe();
+            let mut applied = state.replica.applied.subscribe();
             let initialized = timeout(INITIALIZED_WITHIN, applied.wait_for(|_| is_initialized()));
             if initialized.await.is_err() {
                 return Err(NodeError::no_leader());
@@ -96,8 +96,8 @@ impl Node {
         // Refuse this outside the log, because an older member could not even read the entry.
         if let Action::RaiseClusterVersion(cluster_version) = action
             && let Some((node, cluster_version)) =
-                state.peers.older_than(cluster_version).or_else(|| {
-                    state.table.read(|table| {
+                state.directory.older_than(cluster_version).or_else(|| {
+                    state.replica.read(|table| {
                         let old = table
                             .members()
                             .find(|member| member.info.cluster_version < cluster_version);
@@ -110,7 +110,7 @@ impl Node {
                 cluster_version,
             });
             return Ok(Decision {
-                log_index: state.applied_index(),
+                log_index: state.replica.applied_index(),
                 outcome: Outcome::Refused(refusal),
             });
         }
@@ -162,14 +162,14 @@ impl Node {
     /// Returns the wall-clock time for licence and token expiry, in ms since 1970. This is the
     /// machine's time, capped if it is more than an hour ahead of the replicated wall-clock time.
     pub fn wall_ms(&self) -> u64 {
-        self.inner.state.clock.wall_ms()
+        self.inner.state.replica.clock.wall_ms()
     }
 
     /// Runs `read` on this node's lock table, which may lag behind the leader's. No log entry is
     /// applied meanwhile, so `read` must be short. For a linearizable read, first call
     /// [`wait_for`](Self::wait_for).
     pub fn read_local<T>(&self, read: impl FnOnce(&LockTable) -> T) -> T {
-        self.inner.state.table.read(read)
+        self.inner.state.replica.read(read)
     }
 
     /// Runs a list request on a background thread. List requests run one at a time, in round-robin
@@ -212,18 +212,18 @@ impl Node {
         let state = &self.inner.state;
         !state.shutdown.has_begun()
             && self.inner.is_caught_up.load(Ordering::Acquire)
-            && state.leader().leader(state.id).is_some()
+            && state.leadership.leader().leader(state.replica.id).is_some()
     }
 
     /// Returns the cluster time (the replicated lease clock) of the last applied entry, in ms.
     pub fn cluster_ms(&self) -> u64 {
-        self.inner.state.clock.applied_ms()
+        self.inner.state.replica.clock.applied_ms()
     }
 
     /// Returns [`Node::cluster_ms`] plus the time since the node applied that entry, in ms. The
     /// result can decrease after a failover, so it must not decide anything.
     pub fn current_cluster_ms(&self) -> u64 {
-        self.inner.state.clock.current_ms()
+        self.inner.state.replica.clock.current_ms()
     }
 
     /// Waits for a fatal error, such as a disk failure or rejection by the peers. The caller should
@@ -251,8 +251,8 @@ impl Node {
     async fn detach_waiting(&self) {
         let state = &self.inner.state;
         let action = Action::DetachNode {
-            node: state.id,
-            incarnation: state.incarnation,
+            node: state.replica.id,
+            incarnation: state.replica.incarnation,
         };
         // Ordered after everything that this node has sent, including its last client disconnects.
         let _ = timeout(DETACH_MAX, state.writer.decide(action)).await;

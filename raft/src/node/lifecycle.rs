@@ -1,5 +1,6 @@
 //! The start of a node: opens its storage, connects its parts, and spawns its tasks.
 
+mod background;
 pub(super) mod identity;
-pub(super) mod start;
-pub(super) mod storage;
+mod start;
+mod storage;

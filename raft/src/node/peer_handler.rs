@@ -28,9 +28,7 @@ use super::membership::history_store::HistoryStore;
 use super::membership::joining::by_name;
 use super::membership::seeds::{describe, describe_to_old, succession_of};
 use super::reads::read_index::confirmed;
-use super::shared::leader_hint::LeaderHint;
-use super::shared::leader_liveness::Append;
-use super::shared::shutdown::StopReason;
+use super::shared::{Append, LeaderHint, StopReason};
 use super::state::NodeState;
 use super::writes::writer::Forwarded;
 use crate::peer::auth::origin::is_plausible;
@@ -49,6 +47,12 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
+    fn not_leader(&self) -> NotLeader {
+        let hint = self.state.leadership.leader();
+        let leader = hint.other_leader(self.state.replica.id);
+        NotLeader { leader }
+    }
+
     fn check_term(&self, vote: &Vote) -> Result<(), HandlerError> {
         check_term(&self.raft, vote)
     }
@@ -75,8 +79,9 @@ fn record_append(state: &NodeState, leader: NodeId, request: &AppendEntriesReque
         committed: request.leader_commit.map_or(0, |id| id.index),
     };
     state
-        .leader_liveness
-        .record(append, state.applied_index(), Instant::now());
+        .leadership
+        .liveness
+        .record(append, state.replica.applied_index(), Instant::now());
 }
 
 impl PeerHandler for Handler {
@@ -129,7 +134,9 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(&request.vote)?;
-            self.state.note_election(request.vote.leader_id.term);
+            self.state
+                .leadership
+                .note_election(request.vote.leader_id.term, &self.state.replica);
             self.raft.vote(request).await.map_err(unable)
         })
     }
@@ -141,7 +148,8 @@ impl PeerHandler for Handler {
         Box::pin(async {
             self.check_term(&request.vote)?;
             // Otherwise it could win the election that is held to replace it.
-            if *self.state.unreachable_leader.borrow() == Some(request.vote.leader_id.voted_for) {
+            if *self.state.leadership.unreachable.borrow() == Some(request.vote.leader_id.voted_for)
+            {
                 return Err(unable("the candidate accepts no connections"));
             }
             let response = self.raft.pre_vote(request).await.map_err(unable);
@@ -157,7 +165,7 @@ impl PeerHandler for Handler {
         Box::pin(async {
             self.check_term(request.from_leader())?;
             let handled = self.raft.handle_transfer_leader(request).await;
-            self.state.leader_transfer.notify_one();
+            self.state.leadership.transfer.notify_one();
             handled.map_err(unable)
         })
     }
@@ -172,11 +180,11 @@ impl PeerHandler for Handler {
                 return Err(io::Error::other("the snapshot is larger than allowed"));
             }
             // Each attempt would leave one more thread waiting for the disk.
-            if self.state.is_disk_stalled() {
+            if self.state.leadership.is_disk_stalled() {
                 return Err(io::Error::other("the disk is stalled"));
             }
             let receiver = self.snapshots.receive().await?;
-            let (raft, table) = (self.raft.clone(), self.state.table.clone());
+            let (raft, table) = (self.raft.clone(), self.state.replica.table.clone());
             Ok(Box::new(Incoming {
                 receiver,
                 raft,
@@ -187,7 +195,7 @@ impl PeerHandler for Handler {
 
     fn forward(&self, _from: NodeId, command: Command) -> BoxFuture<'_, ForwardReply> {
         Box::pin(async move {
-            let leader = self.state.leader();
+            let leader = self.state.leadership.leader();
             evermind_lock::mutant!(ForwardedDropped, one in 10: if matches!(leader, LeaderHint::Local { .. }) { return ForwardReply::Accepted; });
             if let LeaderHint::Local { term } = leader
                 && self.state.writer.forward(Forwarded { term, command }).await
@@ -195,13 +203,13 @@ impl PeerHandler for Handler {
                 return ForwardReply::Accepted;
             }
             ForwardReply::NotLeader {
-                leader: leader.other_leader(self.state.id),
+                leader: leader.other_leader(self.state.replica.id),
             }
         })
     }
 
     fn forged(&self, from: NodeId, why: &'static str) {
-        if self.state.log_throttle.allow(from, "forged") {
+        if self.state.directory.log_throttle.allow(from, "forged") {
             tracing::warn!(
                 node = from,
                 why,
@@ -215,14 +223,13 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             // `Node::responds` takes any reply as evidence that this node can be part of a
             // majority.
-            let mut stalled = self.state.disk_stalled.subscribe();
+            let mut stalled = self.state.leadership.disk_stalled.subscribe();
             let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let endpoint = &self.endpoint;
             let entry = confirmed(&self.raft, &endpoint.heartbeats, endpoint.config.read_index);
             let Some(entry) = entry.await else {
-                self.state.leader_in_doubt.notify_one();
-                let leader = self.state.leader().other_leader(self.state.id);
-                return Err(NotLeader { leader });
+                self.state.leadership.in_doubt.notify_one();
+                return Err(self.not_leader());
             };
             (self.state.commit_notices).hurry(entry.index, |node| node == from);
             Ok(entry)
@@ -231,12 +238,10 @@ impl PeerHandler for Handler {
 
     fn hand_over(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(async move {
-            let transferred = transfer(&self.raft, &self.state, to).await;
+            let transferred = transfer(&self.raft, &self.state.directory, to).await;
             transferred.map_err(|why| {
                 tracing::warn!(%why, "leadership was not transferred");
-                NotLeader {
-                    leader: self.state.leader().other_leader(self.state.id),
-                }
+                self.not_leader()
             })
         })
     }
@@ -246,23 +251,27 @@ impl PeerHandler for Handler {
     }
 
     fn leader_preference(&self, from: NodeId, preference: u8) {
-        self.state.peers.prefer(from, preference);
+        self.state.directory.prefer(from, preference);
     }
 
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {
         let from = from.clone();
         Box::pin(async move {
-            let (state, endpoint, own) = (&self.state, &self.endpoint, &self.own);
+            let replica = &self.state.replica;
+            let own = &self.own;
+            let succession = || succession_of(replica, &self.state.leadership);
             match request {
-                EnrolRequest::Survey => EnrolReply::Survey(describe_to_old(state, own, &from)),
+                EnrolRequest::Survey => {
+                    EnrolReply::Survey(describe_to_old(replica, &succession(), own, &from))
+                }
                 EnrolRequest::FullSurvey => {
-                    EnrolReply::FullSurvey(describe(state, own), succession_of(state))
+                    EnrolReply::FullSurvey(describe(replica, own), succession())
                 }
                 // The coordinator has not received this node's confirmation.
                 EnrolRequest::Commit(plan) if plan.cluster == own.cluster => EnrolReply::Accepted,
                 EnrolRequest::Propose { cluster, node }
                 | EnrolRequest::Bootstrap { cluster, node }
-                    if cluster == own.cluster && node == state.id =>
+                    if cluster == own.cluster && node == replica.id =>
                 {
                     EnrolReply::Accepted
                 }
@@ -273,7 +282,9 @@ impl PeerHandler for Handler {
                     let metrics = self.raft.server_metrics();
                     let membership = Arc::clone(&metrics.borrow_watched().membership_config);
                     let voters: Vec<_> = membership.membership().voter_ids().collect();
-                    by_name::join(state, endpoint, &from, (cluster, name), &voters).await
+                    let writer = &self.state.writer;
+                    let endpoint = &self.endpoint;
+                    by_name::join(replica, writer, endpoint, &from, (cluster, name), &voters).await
                 }
                 EnrolRequest::RetiredJoin | EnrolRequest::RetiredJoinReplacing => {
                     EnrolReply::retired()

@@ -1,10 +1,23 @@
 //! The data that several tasks of a node share. Nothing here runs a task or calls consensus.
 
-pub(super) mod counters;
-pub(super) mod deadline_waker;
-pub(super) mod leader_hint;
-pub(super) mod leader_liveness;
-pub(super) mod peer_directory;
-pub(super) mod preferences;
-pub(super) mod shutdown;
+mod counters;
+mod deadline_waker;
+mod leader_hint;
+mod leader_liveness;
+mod leadership;
+mod peer_directory;
+mod preferences;
+mod replica;
+mod shutdown;
 mod sync;
+
+pub(super) use self::counters::Counters;
+pub(super) use self::deadline_waker::DeadlineWaker;
+pub(super) use self::leader_hint::LeaderHint;
+pub(super) use self::leader_liveness::{Append, LAG_MAX};
+pub(super) use self::leadership::Leadership;
+pub(super) use self::peer_directory::PeerDirectory;
+pub(super) use self::preferences::{Preferences, TransferBackoff};
+pub(super) use self::replica::{Replica, applied_index};
+pub use self::shutdown::StopReason;
+pub(super) use self::shutdown::{Shutdown, with_cause};

@@ -21,16 +21,12 @@ use super::time::clock::SystemClocks;
 use super::writes::writer::{ProposerQueue, Writer};
 use crate::peer::{AddressBook, Identity};
 
-/// Returns node 1 in its first incarnation, with an empty table and no proposer.
-pub(super) fn state() -> (Arc<NodeState>, ProposerQueue) {
+/// Returns the writer of node 1 in its first incarnation, with an empty table and no proposer.
+pub(super) fn writer() -> (Arc<Writer>, ProposerQueue) {
     let dir = tempfile::tempdir().expect("a directory");
     let table = state_machine(dir.path()).handle();
-    NodeState::new(1, 1, Arc::new(SystemClocks), table, AddressBook::default())
-}
-
-/// Returns the writer of the node in [`state`].
-pub(super) fn writer() -> (Arc<Writer>, ProposerQueue) {
-    let (state, queue) = state();
+    let addresses = AddressBook::default();
+    let (state, queue) = NodeState::new(1, 1, Arc::new(SystemClocks), table, addresses);
     (Arc::clone(&state.writer), queue)
 }
 
@@ -50,7 +46,7 @@ pub(super) fn state_machine(dir: &Path) -> StateMachine {
     state_machine
 }
 
-/// Returns the identity of the node in [`state`].
+/// Returns the identity of the node in [`writer`].
 pub(super) fn identity() -> Identity {
     Identity {
         cluster: Some([7; 16]),

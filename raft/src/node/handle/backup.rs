@@ -22,6 +22,6 @@ impl Node {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let executor = Arc::clone(&inner.executor);
-        Ok(inner.state.table.backup(origin, executor))
+        Ok(inner.state.replica.table.backup(origin, executor))
     }
 }

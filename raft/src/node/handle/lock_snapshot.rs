@@ -10,7 +10,7 @@ use evermind_storage::data_dir::ClusterId;
 
 use super::Node;
 use crate::api::NodeError;
-use crate::node::state::applied_index;
+use crate::node::shared::applied_index;
 use crate::node::watch::{EventPosition, LockEventLog};
 
 impl Node {
@@ -27,7 +27,7 @@ impl Node {
 
     /// Returns the lock usage statistics.
     pub fn statistics(&self) -> &Arc<SharedStatistics> {
-        &self.inner.state.statistics
+        &self.inner.state.replica.statistics
     }
 
     /// Returns the recent grants and waits of locks.
@@ -50,7 +50,7 @@ impl Node {
         let (node, owner, prefix) = (self.clone(), identity.clone(), prefix.to_owned());
         let after = after.cloned();
         let list = move || {
-            let (view, progress) = node.inner.state.table.freeze();
+            let (view, progress) = node.inner.state.replica.table.freeze();
             let page = view.locks(&owner, &prefix, after.as_ref(), size);
             (page, EventPosition::after_entry(applied_index(&progress)))
         };

@@ -41,12 +41,12 @@ impl Node {
         let state = &self.inner.state;
         let counted = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &state.counters;
-        state.table.read(|table| NodeMetrics {
+        self.read_local(|table| NodeMetrics {
             grants: counted(&counters.grants),
             releases: counted(&counters.releases),
             expiries: counted(&counters.expiries),
             forced_releases: counted(&counters.forced_releases),
-            leader_changes: counted(&counters.leader_changes),
+            leader_changes: counted(&state.leadership.changes),
             syncs: disk::sync_times().read(),
             leases: table.live_leases(),
             waiters: table.waiting(),

@@ -25,11 +25,11 @@ impl Node {
     pub fn remembered(&self) -> Remembered {
         let inner = &self.inner;
         let (members, node_records) =
-            (inner.state.table).read(|table| (table.members().count(), table.node_records()));
+            self.read_local(|table| (table.members().count(), table.node_records()));
         Remembered {
             members,
             node_records,
-            contacts: inner.state.peers.contacts(),
+            contacts: inner.state.directory.contacts(),
             addresses: inner.peers.endpoint().addresses.nodes().len(),
             connections: inner.peers.connected(),
             disks: inner.histories.peers(),

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::node::shared::shutdown::{StopReason, with_cause};
+use crate::node::shared::{StopReason, with_cause};
 use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::peer::PeerServer;
 

@@ -12,25 +12,24 @@ use openraft::async_runtime::WatchReceiver;
 use super::Node;
 use crate::api::{ClusterStatus, MemberStatus, Role, WantedRole};
 use crate::node::membership::members;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::peer::ReadIndexError;
 
 impl Node {
     /// Returns the id of this node.
     pub fn id(&self) -> NodeId {
-        self.inner.state.id
+        self.inner.state.replica.id
     }
 
     /// Returns the id of the current leader, if this node is in contact with one. Cheaper than
     /// [`Node::status`].
     pub fn leader(&self) -> Option<NodeId> {
-        let state = &self.inner.state;
-        state.leader().heard(state.id)
+        self.inner.state.leadership.leader().heard(self.id())
     }
 
     /// Waits until this node is the leader of a Raft term above `term`, and returns that term.
     pub async fn leads_after(&self, term: u64) -> u64 {
-        let mut leader = self.inner.state.leader.subscribe();
+        let mut leader = self.inner.state.leadership.leader.subscribe();
         loop {
             match *leader.borrow_and_update() {
                 LeaderHint::Local { term: own } if own > term => return own,
@@ -43,11 +42,11 @@ impl Node {
     /// Returns `true` if this node votes, or is meant to be a learner. Until then, a node that has
     /// joined adds nothing to the number of failures that the cluster tolerates.
     pub fn has_role(&self) -> bool {
-        let (state, metrics) = (&self.inner.state, self.inner.raft.server_metrics());
+        let metrics = self.inner.raft.server_metrics();
         let membership = Arc::clone(&metrics.borrow_watched().membership_config);
-        let wanted = (state.table).read(|table| table.member(state.id).map(|own| own.role));
+        let wanted = self.read_local(|table| table.member(self.id()).map(|own| own.role));
         let mut voters = membership.membership().voter_ids();
-        wanted == Some(WantedRole::Learner) || voters.any(|voter| voter == state.id)
+        wanted == Some(WantedRole::Learner) || voters.any(|voter| voter == self.id())
     }
 
     /// Returns the current Raft term of this node.
@@ -57,7 +56,7 @@ impl Node {
 
     /// Returns the index of the last applied log entry.
     pub fn applied_index(&self) -> u64 {
-        self.inner.state.applied_index()
+        self.inner.state.replica.applied_index()
     }
 
     /// Probes a member. Returns `true` if it replies to a `ReadIndex` request before the timeout.
@@ -82,7 +81,7 @@ impl Node {
             (now.state, now.current_term, membership, followed)
         };
         let voters: Vec<_> = membership.membership().voter_ids().collect();
-        let disk_stalled = state.is_disk_stalled();
+        let disk_stalled = state.leadership.is_disk_stalled();
         let role = match server_state {
             // This node has stepped down, but openraft reports that only after a disk write.
             ServerState::Leader if disk_stalled && voters.len() > 1 => Role::Follower,
@@ -92,13 +91,13 @@ impl Node {
             ServerState::Follower | ServerState::Shutdown => Role::Follower,
         };
         let own = &self.inner.peers.endpoint().identity.info;
-        let (members, global_prefix, cluster_version, hold_off_ms) = state.table.read(|table| {
+        let (members, global_prefix, cluster_version, hold_off_ms) = self.read_local(|table| {
             let nodes = membership.membership().nodes().map(|(id, _)| *id);
             // A joining or leaving member may be missing from openraft's membership.
             let nodes: BTreeSet<_> = nodes.chain(table.members().map(|m| m.node)).collect();
             let members = nodes.into_iter().map(|id| {
                 let recorded = table.member(id);
-                let info = if id == state.id {
+                let info = if id == self.id() {
                     Some(own)
                 } else {
                     recorded.map(|member| &member.info)
@@ -109,7 +108,7 @@ impl Node {
                     id,
                     name: table.member_name(id).cloned(),
                     http: info.http,
-                    peer: state.peers.address(id).unwrap_or(info.peer),
+                    peer: state.directory.address(id).unwrap_or(info.peer),
                     voter: voters.contains(&id),
                     wanted: recorded.map(|member| member.role),
                     replaces: recorded.and_then(|member| member.replaces),
@@ -130,7 +129,7 @@ impl Node {
                 hold_off_ms,
             )
         });
-        let pending = state.table.read(|table| {
+        let pending = self.read_local(|table| {
             let pending = table.pending_names();
             pending.map(|(name, role)| (name.clone(), role)).collect()
         });
@@ -147,7 +146,7 @@ impl Node {
                 .map(|set| set.iter().copied().collect())
                 .collect(),
             applied_index: self.applied_index(),
-            ancestors: state.table.read(|table| {
+            ancestors: self.read_local(|table| {
                 table
                     .lineage()
                     .ancestors
@@ -160,7 +159,7 @@ impl Node {
             joint: membership.membership().get_joint_config().len() > 1,
             timing: self.inner.timing,
             hold_off: Duration::from_millis(hold_off_ms),
-            date_ms: state.table.read(LockTable::wall_ms),
+            date_ms: self.read_local(LockTable::wall_ms),
             disk_stalled,
         }
     }

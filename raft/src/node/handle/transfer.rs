@@ -5,13 +5,13 @@ use evermind_lock::command::NodeId;
 use super::Node;
 use crate::api::NodeError;
 use crate::node::leader::transfer::{TRANSFER_MAX, transfer};
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 
 impl Node {
     /// If this node is the leader, transfers leadership to the voter with the longest log (voters
     /// with leader priority 0 come last). Waits up to 3 s for the election; a failure is logged.
     pub async fn transfer_leadership(&self) {
-        if let Err(why) = transfer(&self.inner.raft, &self.inner.state, None).await {
+        if let Err(why) = transfer(&self.inner.raft, &self.inner.state.directory, None).await {
             tracing::warn!(%why, "leadership was not transferred");
         }
     }
@@ -25,13 +25,13 @@ impl Node {
         let state = &self.inner.state;
         let has_other_voter = || {
             let members = self.status().members;
-            members.iter().any(|m| m.voter && m.id != state.id)
+            members.iter().any(|m| m.voter && m.id != self.id())
         };
-        let transferred = match state.leader() {
+        let transferred = match state.leadership.leader() {
             LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
                 Err("there is no other voter".to_owned())
             }
-            LeaderHint::Local { .. } => transfer(&self.inner.raft, state, to).await,
+            LeaderHint::Local { .. } => transfer(&self.inner.raft, &state.directory, to).await,
             LeaderHint::Remote { leader, .. } => {
                 let within = 2 * TRANSFER_MAX;
                 self.inner.peers.hand_over(leader, to, within).await

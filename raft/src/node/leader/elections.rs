@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::config::Timing;
 use crate::node::consensus::Raft;
-use crate::node::state::NodeState;
+use crate::node::shared::Leadership;
 
 /// openraft's election timer is enabled this long before the election timeout can expire.
 const MARGIN: Duration = Duration::from_millis(50);
@@ -33,7 +33,7 @@ fn may_campaign(preference: u8, open_for: Duration, timing: Timing) -> bool {
 
 /// Enables openraft's election timer only when the leader may have failed, to avoid idle wake-ups.
 /// `preference` is this node's leader priority.
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, preference: u8) {
+pub(crate) async fn run(leadership: Arc<Leadership>, raft: Raft, timing: Timing, preference: u8) {
     let quiet_for = timing.silence_min().saturating_sub(MARGIN);
     let mut server_metrics = raft.server_metrics();
     // A vote has no leader lease if it was read from disk, or during a leadership transfer. An
@@ -66,7 +66,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
         let open_for = open_since.map_or(Duration::ZERO, |since| since.elapsed());
         // The target of a leadership transfer campaigns regardless of this setting.
         raft.runtime_config()
-            .elect(may_campaign(preference, open_for, timing) && !state.is_disk_stalled());
+            .elect(may_campaign(preference, open_for, timing) && !leadership.is_disk_stalled());
         raft.runtime_config().tick(is_open);
         let next_check = async {
             match quiet {
@@ -79,7 +79,7 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, timing: Timing, prefe
             changed = server_metrics.changed() => if changed.is_err() {
                 return;
             },
-            () = state.leader_transfer.notified() => match vote_renewed_at(&raft).await {
+            () = leadership.transfer.notified() => match vote_renewed_at(&raft).await {
                 Ok(renewed_at) => without_lease = renewed_at,
                 Err(_) => return,
             },

@@ -14,13 +14,12 @@ use evermind_lock::command::{
 use evermind_lock::names::IdentityId;
 use evermind_storage::data_dir::BootstrapPlan;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::in_progress::InProgress;
 use crate::node::consensus::Raft;
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
+use crate::node::shared::{LeaderHint, PeerDirectory, Replica};
 use crate::node::time::clock::READ_EVERY;
 use crate::node::writes::proposer::propose;
 
@@ -46,7 +45,8 @@ pub(crate) struct Bootstrap {
 }
 
 pub(crate) struct LeaderTasks {
-    state: Arc<NodeState>,
+    replica: Arc<Replica>,
+    directory: Arc<PeerDirectory>,
     raft: Raft,
     bootstrap: Bootstrap,
     dead_after: Duration,
@@ -59,13 +59,15 @@ pub(crate) struct LeaderTasks {
 
 impl LeaderTasks {
     pub(crate) fn new(
-        state: Arc<NodeState>,
+        replica: Arc<Replica>,
+        directory: Arc<PeerDirectory>,
         raft: Raft,
         bootstrap: Bootstrap,
         dead_after: Duration,
     ) -> Self {
         Self {
-            state,
+            replica,
+            directory,
             raft,
             bootstrap,
             dead_after,
@@ -74,8 +76,7 @@ impl LeaderTasks {
         }
     }
 
-    pub(crate) async fn run(self) {
-        let mut changes = self.state.leader.subscribe();
+    pub(crate) async fn run(self, mut changes: watch::Receiver<LeaderHint>) {
         loop {
             let leader = *changes.borrow_and_update();
             let lead = async {
@@ -95,6 +96,7 @@ impl LeaderTasks {
 
     async fn lead(&self, term: u64) {
         let since = Instant::now();
+        let deadline = &self.replica.deadline;
         // Resolves when the pending expiry is applied. Only one is pending, so the next is ordered
         // after the commands that arrived meanwhile.
         let mut expiring: Option<oneshot::Receiver<()>> = None;
@@ -108,16 +110,16 @@ impl LeaderTasks {
 
             // 1. Read the time. It is `None` once another term has begun.
             let now = Instant::now();
-            let Some(stamp) = self.state.clock.stamp(term) else {
+            let Some(stamp) = self.replica.clock.stamp(term) else {
                 return;
             };
-            let deadline_ms = self.state.deadline.next_ms();
+            let deadline_ms = deadline.next_ms();
 
             // 2. Remove expired leases and waits, or carry the time into the log: a new leader
             //    continues from the newest time in it.
             let is_due = stamp.cluster_ms >= deadline_ms;
-            let is_tick = stamp.cluster_ms >= self.state.clock.applied_ms() + TICK_MS
-                && self.state.table.read(|table| table.live_leases() > 0);
+            let is_tick = stamp.cluster_ms >= self.replica.clock.applied_ms() + TICK_MS
+                && self.replica.read(|table| table.live_leases() > 0);
             if (is_due || is_tick) && expiring.is_none() && now >= expire_at {
                 expire_at = now + EXPIRE_EVERY;
                 expiring = self.expire(term).await;
@@ -159,7 +161,7 @@ impl LeaderTasks {
                     () = sleep(wait) => false,
                 }
             };
-            let slept = self.state.deadline.sleep(deadline_ms, until_ms, next).await;
+            let slept = deadline.sleep(deadline_ms, until_ms, next).await;
             if slept == Some(true) {
                 expiring = None;
             }
@@ -191,22 +193,23 @@ impl LeaderTasks {
             operation: None,
             action,
         };
-        let (state, flag) = (Arc::clone(&self.state), Arc::clone(&self.is_rejected));
+        let replica = Arc::clone(&self.replica);
+        let flag = Arc::clone(&self.is_rejected);
         let on_result = move |is_rejected| {
             if is_rejected {
                 flag.store(true, Ordering::Release);
-                state.deadline.wake();
+                replica.deadline.wake();
             }
             then();
         };
-        propose(&self.state.clock, &self.raft, term, command, on_result).await
+        propose(&self.replica.clock, &self.raft, term, command, on_result).await
     }
 
     /// Proposes the plan of the bootstrap, unless it is applied. Returns `true` if it is applied.
     /// Nothing else may be proposed before: an API key would allow grants that ignore the first
     /// token and the hold-off.
     async fn initialize(&self, term: u64) -> bool {
-        let is_applied = || (self.state.table).read(|table| table.global_prefix().is_some());
+        let is_applied = || self.replica.is_initialized();
         let Some(plan) = self.bootstrap.plan.as_ref().filter(|_| !is_applied()) else {
             return is_applied();
         };
@@ -215,7 +218,7 @@ impl LeaderTasks {
             (member.node, InitialMember { name, peer })
         });
         let newest = self.bootstrap.cluster_version;
-        let older = self.state.peers.older_than(newest);
+        let older = self.directory.older_than(newest);
         let action = Action::Initialize(Initialize {
             cluster_version: older.map_or(newest, |(_, cluster_version)| cluster_version),
             global_prefix: plan.global_prefix.clone(),
@@ -235,9 +238,9 @@ impl LeaderTasks {
         if !self.initialize(term).await {
             return;
         }
-        let mut reports = self.state.peers.reports();
+        let mut reports = self.directory.reports();
         reports.push(self.bootstrap.report.clone());
-        let actions = self.state.table.read(|table| {
+        let actions = self.replica.read(|table| {
             let mut actions = Vec::new();
             if let Some((hash, identity)) = &self.bootstrap.api_key
                 && table.api_key(hash).is_none()
@@ -295,17 +298,15 @@ impl LeaderTasks {
         };
         // Without a quorum, this node is the one that was suspended or partitioned.
         let has_quorum = quorum <= self.dead_after;
-        let attached: Vec<(NodeId, u64)> = self
-            .state
-            .table
-            .read(|table| table.attached_nodes().collect());
+        let attached: Vec<(NodeId, u64)> =
+            self.replica.read(|table| table.attached_nodes().collect());
         let is_gone = |(node, incarnation): &(NodeId, u64)| {
-            if *node == self.state.id {
-                return *incarnation < self.state.incarnation;
+            if *node == self.replica.id {
+                return *incarnation < self.replica.incarnation;
             }
             // A new leader has no acknowledgements yet, so measure from its election.
             let silence = acked.get(node).map_or(leading, |acked| leading.min(*acked));
-            let newest = self.state.peers.incarnation(*node);
+            let newest = self.directory.incarnation(*node);
             newest.is_some_and(|newest| newest > *incarnation)
                 || (has_quorum && silence > self.dead_after)
         };

@@ -1,6 +1,7 @@
 //! Tracks the leader, and decides whether this node can serve clients.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
@@ -12,10 +13,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::node::config::Timing;
 use crate::node::consensus::Raft;
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::shared::leader_liveness::LAG_MAX;
-use crate::node::shared::shutdown::StopReason;
-use crate::node::state::NodeState;
+use crate::node::shared::{
+    LAG_MAX, LeaderHint, Leadership, PeerDirectory, Replica, Shutdown, StopReason,
+};
 use crate::peer::PeerClient;
 
 /// Delay before warning that the leader cannot reach this node. The delay gives the leader time to
@@ -25,19 +25,29 @@ const WARN_UNREACHED_AFTER: Duration = Duration::from_secs(3);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Tracks the leader until Raft stops, then requests shutdown of the node.
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, timing: Timing) {
+pub(crate) async fn run(
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    directory: Arc<PeerDirectory>,
+    shutdown: Arc<Shutdown>,
+    raft: Raft,
+    peers: PeerClient,
+    timing: Timing,
+) {
     let mut metrics = raft.metrics();
     // These change only with the leader or the membership. The others change with every entry.
     let mut server_metrics = raft.server_metrics();
     let mut watch = LeaderWatch {
-        state: Arc::clone(&state),
+        replica,
+        leadership: Arc::clone(&leadership),
+        directory,
         peers,
         silence_max: timing.silence,
         leading: None,
         unreached_since: None,
     };
-    let mut disk_stalled = state.disk_stalled.subscribe();
-    let mut unreachable_leader = state.unreachable_leader.subscribe();
+    let mut disk_stalled = leadership.disk_stalled.subscribe();
+    let mut unreachable_leader = leadership.unreachable.subscribe();
     let mut has_ended = false;
     loop {
         disk_stalled.mark_unchanged();
@@ -53,19 +63,19 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
             (observed, now.running_state.clone().err(), is_current)
         };
         if failure.is_some() || has_ended {
-            state.leader.send_replace(LeaderHint::None);
-            if !state.shutdown.has_begun() {
+            leadership.leader.send_replace(LeaderHint::None);
+            if !shutdown.has_begun() {
                 let failure = failure.unwrap_or(Fatal::Stopped);
-                state.shutdown.request(StopReason::Consensus(failure));
+                shutdown.request(StopReason::Consensus(failure));
             }
             return;
         }
-        state.leader.send_if_modified(|leader| {
+        leadership.leader.send_if_modified(|leader| {
             let is_changed = *leader != observed.leader;
             if is_changed {
                 tracing::info!(leader = ?observed.leader, "leader changed");
                 if !matches!(observed.leader, LeaderHint::None) {
-                    state.counters.leader_changed();
+                    leadership.changes.fetch_add(1, Ordering::Relaxed);
                 }
                 *leader = observed.leader;
             }
@@ -92,7 +102,9 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, ti
 }
 
 struct LeaderWatch {
-    state: Arc<NodeState>,
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    directory: Arc<PeerDirectory>,
     peers: PeerClient,
     silence_max: Duration,
     /// The term in which this node is the leader, and the time at which it was elected.
@@ -113,8 +125,8 @@ struct Observed {
 impl Observed {
     /// Replaces the reported leader with `fallback` if the leader is unresponsive, or if this node
     /// lags in applying entries or has a stalled disk.
-    fn checked(mut self, state: &NodeState, fallback: LeaderHint) -> Self {
-        if self.silence >= self.silence_max || self.lag >= LAG_MAX || state.is_disk_stalled() {
+    fn checked(mut self, leadership: &Leadership, fallback: LeaderHint) -> Self {
+        if self.silence >= self.silence_max || self.lag >= LAG_MAX || leadership.is_disk_stalled() {
             self.leader = fallback;
         }
         self
@@ -146,11 +158,11 @@ impl LeaderWatch {
             self.leading = None;
         } else if self.leading.is_none_or(|(since, _)| since != term) {
             self.leading = Some((term, now));
-            self.state.note_election(term);
-            self.state.leader_liveness.lead(term);
+            self.leadership.note_election(term, &self.replica);
+            self.leadership.liveness.lead(term);
         }
         // The term's clock must run before anything is proposed. It keeps running without a quorum.
-        self.state
+        self.replica
             .clock
             .set_term(self.leading.map(|(term, _)| term));
 
@@ -164,11 +176,11 @@ impl LeaderWatch {
                 leader: LeaderHint::Local { term },
                 lag: Duration::ZERO,
             }
-            .checked(&self.state, LeaderHint::None);
+            .checked(&self.leadership, LeaderHint::None);
         }
-        let unreachable = *self.state.unreachable_leader.borrow();
+        let unreachable = *self.leadership.unreachable.borrow();
         match metrics.current_leader {
-            Some(leader) if leader != self.state.id && Some(leader) != unreachable => {
+            Some(leader) if leader != self.replica.id && Some(leader) != unreachable => {
                 self.follow(leader, term, now)
             }
             _ => {
@@ -186,12 +198,12 @@ impl LeaderWatch {
     /// Checks, on a follower, that the leader's appends still arrive and are applied. openraft
     /// alone would keep reporting a dead leader until another is elected.
     fn follow(&mut self, leader: NodeId, term: u64, now: Instant) -> Observed {
-        let liveness = &self.state.leader_liveness;
+        let liveness = &self.leadership.liveness;
         let observed = Observed {
             leader: LeaderHint::Remote { leader, term },
             silence: liveness.silence(leader, term, now),
             silence_max: self.silence_max,
-            lag: liveness.lag(leader, self.state.applied_index(), now),
+            lag: liveness.lag(leader, self.replica.applied_index(), now),
         };
         let answers = self
             .peers
@@ -204,7 +216,7 @@ impl LeaderWatch {
             .or(is_unreached.then_some(now));
         self.log_health(leader, observed.lag);
         observed.checked(
-            &self.state,
+            &self.leadership,
             if answers {
                 LeaderHint::NotServing { leader, term }
             } else {
@@ -217,7 +229,7 @@ impl LeaderWatch {
     fn log_health(&self, leader: NodeId, lag: Duration) {
         const UNREACHED: &str = "unreached";
         const BEHIND: &str = "behind";
-        let throttle = &self.state.log_throttle;
+        let throttle = &self.directory.log_throttle;
         let is_unreached = self
             .unreached_since
             .is_some_and(|since| since.elapsed() >= WARN_UNREACHED_AFTER);
@@ -227,7 +239,7 @@ impl LeaderWatch {
                     leader,
                     "the leader cannot reach this node, so this node rejects requests; hint: check that the \
                      leader can connect to the address that node {} advertises (--advertise-peer, --peer-listen)",
-                    self.state.id
+                    self.replica.id
                 );
             }
         } else if throttle.resolve(leader, UNREACHED) {
@@ -237,7 +249,7 @@ impl LeaderWatch {
             if throttle.allow(leader, BEHIND) {
                 tracing::warn!(
                     leader,
-                    applied = self.state.applied_index(),
+                    applied = self.replica.applied_index(),
                     "this node is lagging, and rejects requests until it has applied the committed entries"
                 );
             }

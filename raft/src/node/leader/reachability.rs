@@ -18,35 +18,37 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::config::Timing;
 use crate::node::consensus::{Raft, is_quorum};
-use crate::node::state::NodeState;
+use crate::node::shared::{Leadership, PeerDirectory};
 use crate::peer::{PeerClient, ReadIndexError};
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Reachability {
-    pub(crate) state: Arc<NodeState>,
+    pub(crate) id: NodeId,
+    pub(crate) leadership: Arc<Leadership>,
+    pub(crate) directory: Arc<PeerDirectory>,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
     pub(crate) timing: Timing,
 }
 
 impl Reachability {
-    /// Keeps [`NodeState::unreachable_leader`] up to date. Sleeps while all connections are up.
+    /// Keeps [`Leadership::unreachable`] up to date. Sleeps while all connections are up.
     pub(crate) async fn run(self) {
         loop {
             tokio::select! {
                 biased;
                 () = self.peers.endpoint().disconnected.notified() => {}
-                () = self.state.leader_in_doubt.notified() => {
-                    if let Some(leader) = self.state.leader().other_leader(self.state.id) {
+                () = self.leadership.in_doubt.notified() => {
+                    if let Some(leader) = self.leadership.leader().other_leader(self.id) {
                         self.peers.probe(leader);
                     }
                 }
             }
             let vote = self.raft.server_metrics().borrow_watched().vote;
             self.watch(vote).await;
-            self.state
-                .unreachable_leader
+            self.leadership
+                .unreachable
                 .send_if_modified(|leader| leader.take().is_some());
         }
     }
@@ -56,8 +58,8 @@ impl Reachability {
         let timing = self.timing;
         let leader = vote.leader_id.voted_for;
         let silence = || {
-            self.state
-                .leader_liveness
+            self.leadership
+                .liveness
                 .silence(leader, vote.leader_id.term, Instant::now())
         };
         let since = Instant::now();
@@ -86,12 +88,12 @@ impl Reachability {
 
     fn stop_serving(&self, leader: NodeId) {
         let is_new = self
-            .state
-            .unreachable_leader
+            .leadership
+            .unreachable
             .send_if_modified(|known| known.replace(leader).is_none());
         if is_new
             && self
-                .state
+                .directory
                 .log_throttle
                 .allow(leader, "accepts no connections")
         {
@@ -105,7 +107,7 @@ impl Reachability {
 
     /// If a majority of the voters has no usable leader, returns this node's position among them.
     async fn rank_in_majority(&self, leader: NodeId) -> Option<u32> {
-        let me = self.state.id;
+        let me = self.id;
         let stored = Arc::clone(
             &self
                 .raft
@@ -129,10 +131,10 @@ impl Reachability {
 
     /// Starts an election, unless another has begun since `vote`.
     async fn campaign(&self, vote: Vote) {
-        if !self.state.is_disk_stalled() {
-            let request = TransferLeaderRequest::new(vote, self.state.id, None);
+        if !self.leadership.is_disk_stalled() {
+            let request = TransferLeaderRequest::new(vote, self.id, None);
             let _ = self.raft.handle_transfer_leader(request).await;
-            self.state.leader_transfer.notify_one();
+            self.leadership.transfer.notify_one();
         }
     }
 }

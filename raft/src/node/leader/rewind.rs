@@ -15,8 +15,7 @@ use tokio::time::sleep;
 
 use crate::api::DATE_TOLERANCE_MS;
 use crate::node::consensus::{Raft, is_quorum};
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
+use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica};
 use crate::node::time::wall_clock::built_ms;
 use crate::node::writes::proposer::propose;
 use crate::peer::{PeerClient, survey_all};
@@ -27,12 +26,18 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Compares the cluster's date with this machine's clock whenever this node is the leader.
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient) {
-    let mut changes = state.leader.subscribe();
+pub(crate) async fn run(
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    directory: Arc<PeerDirectory>,
+    raft: Raft,
+    peers: PeerClient,
+) {
+    let mut changes = leadership.leader.subscribe();
     loop {
         let mut pause = PAUSE_MIN;
-        while let LeaderHint::Local { term } = state.leader() {
-            correct(&state, &raft, &peers, term).await;
+        while let LeaderHint::Local { term } = leadership.leader() {
+            correct(&replica, &directory, &raft, &peers, term).await;
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -42,15 +47,21 @@ pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient) {
     }
 }
 
-async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) {
-    let date_ms = state.table.read(LockTable::wall_ms);
-    let clock_ms = state.clock.wall_ms();
+async fn correct(
+    replica: &Replica,
+    directory: &PeerDirectory,
+    raft: &Raft,
+    peers: &PeerClient,
+    term: u64,
+) {
+    let date_ms = replica.read(LockTable::wall_ms);
+    let clock_ms = replica.clock.wall_ms();
     if date_ms <= clock_ms.saturating_add(DATE_TOLERANCE_MS) {
         return;
     }
-    let hint = if state.table.read(LockTable::cluster_version) < CLUSTER_VERSION_3 {
+    let hint = if replica.read(LockTable::cluster_version) < CLUSTER_VERSION_3 {
         "if the clock is correct, run `evermind cluster upgrade`, after which the date is set back"
-    } else if clock_ms < built_ms() || !is_confirmed(state, raft, peers, clock_ms).await {
+    } else if clock_ms < built_ms() || !is_confirmed(replica, raft, peers, clock_ms).await {
         "check the clocks; the date is set back once a majority of the voters agree with the leader"
     } else {
         tracing::warn!(
@@ -62,11 +73,11 @@ async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) 
             operation: None,
             action: Action::RewindDate(clock_ms),
         };
-        propose(&state.clock, raft, term, command, |_| {}).await;
+        propose(&replica.clock, raft, term, command, |_| {}).await;
         // Leaves time to apply the entry.
         return sleep(PAUSE_MAX).await;
     };
-    if state.log_throttle.allow(state.id, "date ahead") {
+    if directory.log_throttle.allow(replica.id, "date ahead") {
         tracing::warn!(
             date_ms,
             clock_ms,
@@ -76,17 +87,21 @@ async fn correct(state: &NodeState, raft: &Raft, peers: &PeerClient, term: u64) 
 }
 
 /// Returns `true` if the clocks of a majority of each voter set show about `clock_ms`.
-async fn is_confirmed(state: &NodeState, raft: &Raft, peers: &PeerClient, clock_ms: u64) -> bool {
+async fn is_confirmed(replica: &Replica, raft: &Raft, peers: &PeerClient, clock_ms: u64) -> bool {
     let stored = Arc::clone(&raft.metrics().borrow_watched().membership_config);
-    let others = stored.membership().voter_ids().filter(|id| *id != state.id);
-    let addresses: Vec<_> = others.filter_map(|id| state.peers.address(id)).collect();
+    let others = stored
+        .membership()
+        .voter_ids()
+        .filter(|id| *id != replica.id);
+    let book = &peers.endpoint().addresses;
+    let addresses: Vec<_> = others.filter_map(|id| book.get(id)).collect();
     let (replies, _) = survey_all(peers.endpoint(), &addresses).await;
     let agreeing: BTreeSet<_> = replies
         .iter()
         .filter(|reply| reply.survey.cluster == peers.endpoint().identity.cluster)
         .filter(|reply| reply.survey.wall_ms.abs_diff(clock_ms) <= DATE_TOLERANCE_MS)
         .map(|reply| reply.contact.node)
-        .chain([state.id])
+        .chain([replica.id])
         .collect();
     is_quorum(stored.membership().get_joint_config(), &agreeing)
 }

@@ -9,8 +9,7 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
 use crate::node::consensus::Raft;
-use crate::node::shared::preferences::Preferences;
-use crate::node::state::NodeState;
+use crate::node::shared::{PeerDirectory, Preferences};
 
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(3);
 const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
@@ -19,15 +18,16 @@ const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
 /// voter or the target is not elected within 3 s.
 pub(crate) async fn transfer(
     raft: &Raft,
-    state: &NodeState,
+    directory: &PeerDirectory,
     to: Option<NodeId>,
 ) -> Result<(), String> {
-    let (me, wanted) = (state.id, to);
+    let wanted = to;
     let metrics = raft.metrics();
+    let me = metrics.borrow_watched().id;
     let fit = successors(
         &metrics.borrow_watched(),
         me,
-        &state.peers.preferences.borrow(),
+        &directory.preferences.borrow(),
     );
     let to = match to {
         None => match fit.first() {

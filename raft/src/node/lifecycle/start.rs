@@ -1,7 +1,6 @@
 //! Starts a node: opens its data directory, then connects its parts.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use evermind_admission::limits::QUEUED_LISTINGS;
 use evermind_admission::{Pool, RoundRobin};
@@ -13,33 +12,27 @@ use evermind_storage::entry::LogIdRecord;
 use evermind_storage::log::LogStore;
 use evermind_storage::preflight;
 use evermind_storage::state_machine::{
-    CheckpointTask, Checkpointer, SledTables, SnapshotStore, StateMachine, StateMachineHandle,
+    CheckpointTask, Checkpointer, SledTables, StateMachine, StateMachineHandle,
 };
 use parking_lot::Mutex;
 
+use super::background;
 use super::identity::{check_certificate, enrol, first_addresses, identity, in_environment, info};
 use super::storage::{Storage, open_dir};
 use crate::node::config::{Environment, LogKept, NodeConfig, StartError, Timing};
 use crate::node::consensus::{self, Raft, initialize};
 use crate::node::handle::resources::{BackgroundTasks, Resources};
 use crate::node::handle::{Inner, Node};
-use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
-use crate::node::leader::leader_watch;
-use crate::node::leader::reachability::Reachability;
-use crate::node::leader::rewind;
-use crate::node::leader::{elections, heartbeats};
+use crate::node::leader::leader_tasks::Bootstrap;
 use crate::node::membership::admission::PeerAdmission;
-use crate::node::membership::history_store::HistoryStore;
+use crate::node::membership::members;
 use crate::node::membership::seeds::Seeds;
-use crate::node::membership::{members, own_name};
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
-use crate::node::shared::shutdown::StopReason;
+use crate::node::shared::StopReason;
 use crate::node::state::NodeState;
-use crate::node::tasks;
 use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::node::writes::keep_alives::KeepAlives;
-use crate::node::writes::proposer;
 use crate::node::writes::write_limits::WriteLimits;
 use crate::node::writes::writer::ProposerQueue;
 use crate::peer::{self, AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory};
@@ -98,7 +91,9 @@ impl Node {
         // 3. Connect consensus and the peers.
         let histories = storage.histories;
         let admission = PeerAdmission {
-            state: Arc::clone(&state),
+            replica: Arc::clone(&state.replica),
+            directory: Arc::clone(&state.directory),
+            shutdown: Arc::clone(&state.shutdown),
             histories: Arc::clone(&histories),
         };
         let identity = identity(&config, &dir, storage.last);
@@ -122,7 +117,8 @@ impl Node {
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);
         let server = (!is_drill).then(|| peer::serve(endpoint, config.peer_listener, handler));
         let seeds = Seeds {
-            state: Arc::clone(&state),
+            replica: Arc::clone(&state.replica),
+            directory: Arc::clone(&state.directory),
             peers: peers.clone(),
             own,
             configured: config.seeds,
@@ -133,50 +129,39 @@ impl Node {
         finish_bootstrap(&raft, &storage.log, &mut dir, &environment).await?;
 
         // 4. Start the background tasks.
-        let background = BackgroundTasks::default();
-        let read_barrier = ReadBarrier::start(Arc::clone(&state), raft.clone(), peers.clone());
-        let is_caught_up = Arc::new(AtomicBool::new(false));
-        let shared = (Arc::clone(&state), raft.clone(), peers.clone());
-        start_cluster_tasks(&background, shared, terms, queue, bootstrap);
-        start_peer_tasks(&background, &state, &peers, &histories, &storage.log);
-        background.spawn(seeds.run());
-        let endpoint = Arc::clone(peers.endpoint());
-        background.spawn(own_name::run(Arc::clone(&state), endpoint, config.name));
-        background.spawn(tasks::catch_up::run(
-            Arc::clone(&state),
-            read_barrier.clone(),
-            bootstrap_key,
-            Arc::clone(&is_caught_up),
-        ));
-        let log = (storage.log.clone(), config.log_kept.bytes);
-        start_snapshot_tasks(&background, &state, &raft, log, snapshots);
-        let checkpoints =
-            start_checkpoints(&background, &state, storage.checkpointer, &environment);
-
-        Ok(Node {
-            inner: Arc::new(Inner {
-                keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
-                write_limits: WriteLimits::new(timing.write_limit_scale),
-                state,
-                raft,
-                peers,
-                histories,
-                read_barrier,
-                is_caught_up,
-                timing: timing.profile,
-                executor: Arc::clone(&environment.executor),
-                queued_listings: Pool::new(QUEUED_LISTINGS),
-                listings: RoundRobin::default(),
-                resources: Resources {
-                    server: Mutex::new(server),
-                    background,
-                    checkpoints,
-                    log: storage.log,
-                    disk: environment.disk,
-                    dir,
-                },
-            }),
-        })
+        let read_barrier = ReadBarrier::start(
+            Arc::clone(&state.replica),
+            Arc::clone(&state.leadership),
+            raft.clone(),
+            peers.clone(),
+        );
+        let checkpoints = start_checkpoints(&state, storage.checkpointer, &environment);
+        let inner = Arc::new(Inner {
+            keep_alives: KeepAlives::start(Arc::clone(&state.writer)),
+            write_limits: WriteLimits::new(timing.write_limit_scale),
+            state,
+            raft,
+            peers,
+            histories,
+            read_barrier,
+            is_caught_up: Arc::default(),
+            timing: timing.profile,
+            executor: Arc::clone(&environment.executor),
+            queued_listings: Pool::new(QUEUED_LISTINGS),
+            listings: RoundRobin::default(),
+            resources: Resources {
+                server: Mutex::new(server),
+                background: BackgroundTasks::default(),
+                checkpoints,
+                log: storage.log,
+                disk: environment.disk,
+                dir,
+            },
+        });
+        background::spawn_consensus_tasks(&inner, terms, queue, bootstrap);
+        background::spawn_member_tasks(&inner, seeds, config.name, bootstrap_key);
+        background::spawn_storage_tasks(&inner, snapshots, config.log_kept.bytes);
+        Ok(Node { inner })
     }
 }
 
@@ -208,9 +193,9 @@ fn node_state(
 ) -> (Arc<NodeState>, ProposerQueue) {
     let clocks = Arc::clone(&environment.clocks);
     let (state, queue) = NodeState::new(dir.node(), dir.incarnation(), clocks, table, addresses);
-    state.statistics.expect_failover(timing.failover);
+    state.replica.statistics.expect_failover(timing.failover);
     let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
-    (state.peers).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
+    (state.directory).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
     (state, queue)
 }
 
@@ -260,110 +245,13 @@ fn bootstrap(config: &NodeConfig, dir: &DataDir, cluster_version: u8) -> Bootstr
     }
 }
 
-fn start_peer_tasks(
-    background: &BackgroundTasks,
-    state: &Arc<NodeState>,
-    peers: &PeerClient,
-    histories: &Arc<HistoryStore>,
-    log: &LogStore,
-) {
-    let (known, synced) = (Arc::clone(histories), log.watch_synced());
-    background.spawn(tasks::members::run(Arc::clone(state), peers.clone(), known));
-    background.spawn(tasks::disk_history::run(
-        Arc::clone(state),
-        peers.clone(),
-        Arc::clone(histories),
-        synced,
-    ));
-    let stall = tasks::disk_stall::run(Arc::clone(state), log.clone(), Arc::clone(histories));
-    background.spawn(stall);
-    background.spawn(tasks::log_failure::run(Arc::clone(state), log.clone()));
-}
-
-fn start_cluster_tasks(
-    background: &BackgroundTasks,
-    (state, raft, peers): (Arc<NodeState>, Raft, PeerClient),
-    terms: members::Terms,
-    queue: ProposerQueue,
-    bootstrap: Bootstrap,
-) {
-    let proposer = proposer::run(
-        Arc::clone(&state.writer),
-        raft.clone(),
-        peers.clone(),
-        queue,
-    );
-    background.spawn(proposer);
-    let members::Terms {
-        timing, preference, ..
-    } = terms;
-    background.spawn(members::run(
-        Arc::clone(&state),
-        raft.clone(),
-        peers.clone(),
-        terms,
-    ));
-    let elections = elections::run(Arc::clone(&state), raft.clone(), timing, preference);
-    background.spawn(elections);
-    let leader_tasks = LeaderTasks::new(Arc::clone(&state), raft.clone(), bootstrap, timing.dead);
-    background.spawn(leader_tasks.run());
-    background.spawn(heartbeats::run(raft.clone(), timing.heartbeat));
-    background.spawn(tasks::disk_stall::step_down(
-        Arc::clone(&state),
-        raft.clone(),
-    ));
-    background.spawn(rewind::run(Arc::clone(&state), raft.clone(), peers.clone()));
-    background.spawn(tasks::backoff::run(raft.clone(), peers.clone()));
-    let reachability = Reachability {
-        state: Arc::clone(&state),
-        raft: raft.clone(),
-        peers: peers.clone(),
-        timing,
-    };
-    background.spawn(reachability.run());
-    background.spawn(leader_watch::run(state, raft, peers, timing));
-}
-
-fn start_snapshot_tasks(
-    background: &BackgroundTasks,
-    state: &Arc<NodeState>,
-    raft: &Raft,
-    (log, log_bytes_kept): (LogStore, u64),
-    snapshots: Arc<SnapshotStore>,
-) {
-    background.spawn(tasks::compaction::run(
-        state.applied.subscribe(),
-        raft.clone(),
-        log,
-        Arc::clone(&snapshots),
-        log_bytes_kept,
-    ));
-    background.spawn(tasks::snapshot_repair::run(
-        Arc::clone(state),
-        raft.clone(),
-        snapshots,
-    ));
-}
-
 fn start_checkpoints(
-    background: &BackgroundTasks,
-    state: &Arc<NodeState>,
+    state: &NodeState,
     checkpointer: Checkpointer,
     environment: &Environment,
 ) -> SharedCheckpoints {
-    let (applied, table) = (state.applied.subscribe(), state.table.clone());
-    let state = Arc::clone(state);
-    let failed = move |error| {
-        state
-            .shutdown
-            .request(StopReason::Checkpoint(Arc::new(error)));
-    };
+    let shutdown = Arc::clone(&state.shutdown);
+    let failed = move |error| shutdown.request(StopReason::Checkpoint(Arc::new(error)));
     let checkpoints = CheckpointTask::start(checkpointer, &*environment.executor, failed);
-    let checkpoints = Arc::new(Mutex::new(Some(checkpoints)));
-    background.spawn(tasks::checkpoints::run(
-        applied,
-        table,
-        Arc::clone(&checkpoints),
-    ));
-    checkpoints
+    Arc::new(Mutex::new(Some(checkpoints)))
 }

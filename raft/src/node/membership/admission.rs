@@ -12,8 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::history_store::HistoryStore;
-use crate::node::shared::shutdown::StopReason;
-use crate::node::state::NodeState;
+use crate::node::shared::{PeerDirectory, Replica, Shutdown, StopReason};
 use crate::peer::auth::origin::INCARNATION_STEP_MAX;
 use crate::peer::{Admission, Contact, PeerRejection};
 
@@ -21,7 +20,9 @@ use crate::peer::{Admission, Contact, PeerRejection};
 const CLAIM_LASTS: Duration = Duration::from_secs(3);
 
 pub(crate) struct PeerAdmission {
-    pub(crate) state: Arc<NodeState>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) directory: Arc<PeerDirectory>,
+    pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) histories: Arc<HistoryStore>,
 }
 
@@ -31,7 +32,7 @@ impl PeerAdmission {
         let DiskHistory {
             disk, incarnation, ..
         } = peer.history;
-        let (is_removed, recorded, newest) = self.state.table.read(|table| {
+        let (is_removed, recorded, newest) = self.replica.read(|table| {
             let recorded = table.member(node).and_then(|known| known.disk);
             let newest = table.newest_incarnation(node);
             (table.is_removed(node), recorded, newest)
@@ -56,11 +57,11 @@ impl Admission for PeerAdmission {
             self.check(peer)?;
             let is_known = |table: &LockTable| table.member(peer.node).is_some();
             // During the first survey, the addresses of known members are not loaded yet.
-            if !self.state.table.read(is_known) || self.state.peers.address(peer.node).is_none() {
+            if !self.replica.read(is_known) || self.directory.address(peer.node).is_none() {
                 // This node was down while the peer joined, or has just joined and has no log yet.
                 // Any peer with the cluster secret may send the log. `check` has already rejected
                 // removed nodes.
-                self.state.peers.introduce(peer);
+                self.directory.introduce(peer);
             }
             match self.histories.meet(peer.node, &peer.history).await {
                 Ok(met) => met,
@@ -68,7 +69,7 @@ impl Admission for PeerAdmission {
                 Err(error) if error.is_out_of_descriptors() => Err(PeerRejection::NotRecorded),
                 Err(error) => {
                     let reason = StopReason::DataDir(Arc::new(error));
-                    self.state.shutdown.request(reason);
+                    self.shutdown.request(reason);
                     Err(PeerRejection::NotRecorded)
                 }
             }
@@ -80,23 +81,20 @@ impl Admission for PeerAdmission {
     }
 
     fn name_of(&self, node: NodeId) -> Option<NodeName> {
-        let recorded = self
-            .state
-            .table
-            .read(|table| table.member_name(node).cloned());
-        recorded.or_else(|| self.state.peers.heard_name(node))
+        let recorded = self.replica.read(|table| table.member_name(node).cloned());
+        recorded.or_else(|| self.directory.heard_name(node))
     }
 
     fn cluster_version(&self) -> u8 {
-        self.state.table.read(LockTable::cluster_version)
+        self.replica.read(LockTable::cluster_version)
     }
 
     fn on_contact(&self, contact: &Contact) {
-        self.state.peers.record(contact);
+        self.directory.record(contact);
     }
 
     fn on_reverted(&self, node: NodeId, acknowledged: u64) {
-        if self.state.log_throttle.allow(node, "reverted") {
+        if self.directory.log_throttle.allow(node, "reverted") {
             tracing::warn!(
                 node,
                 acknowledged,
@@ -107,26 +105,23 @@ impl Admission for PeerAdmission {
     }
 
     fn on_snapshot_failed(&self, node: NodeId, reason: &str) {
-        if self.state.log_throttle.allow(node, "snapshot") {
+        if self.directory.log_throttle.allow(node, "snapshot") {
             tracing::warn!(node, reason, "failed to send a snapshot");
         }
-        self.state.snapshot_failed.notify_one();
+        self.directory.snapshot_failed.notify_one();
     }
 
     fn on_refused(&self, node: NodeId, reason: PeerRejection) {
         match reason {
-            PeerRejection::DiskRefused => self.state.shutdown.request(StopReason::WrongDataDir {
-                node: self.state.id,
+            PeerRejection::DiskRefused => self.shutdown.request(StopReason::WrongDataDir {
+                node: self.replica.id,
                 peer: node,
             }),
-            PeerRejection::OlderCopy => self
-                .state
-                .shutdown
-                .request(StopReason::OlderCopy { peer: node }),
-            PeerRejection::Removed => self.state.shutdown.request(StopReason::Removed),
+            PeerRejection::OlderCopy => self.shutdown.request(StopReason::OlderCopy { peer: node }),
+            PeerRejection::Removed => self.shutdown.request(StopReason::Removed),
             PeerRejection::WrongCluster => {
-                evermind_lock::mutant!(SetAsideAfterWrongCluster: self.state.shutdown.request(StopReason::Removed));
-                if self.state.log_throttle.allow(node, "wrong cluster") {
+                evermind_lock::mutant!(SetAsideAfterWrongCluster: self.shutdown.request(StopReason::Removed));
+                if self.directory.log_throttle.allow(node, "wrong cluster") {
                     tracing::warn!(
                         node,
                         "the node at this address belongs to another cluster; hint: check the addresses, and which \
@@ -135,7 +130,7 @@ impl Admission for PeerAdmission {
                 }
             }
             PeerRejection::NotEnrolled => {
-                if self.state.log_throttle.allow(node, "not enrolled") {
+                if self.directory.log_throttle.allow(node, "not enrolled") {
                     tracing::warn!(
                         node,
                         "the node at this address has an empty data directory; hint: this is normal while a new or restored cluster starts; if it has lost its disk, it \
@@ -144,7 +139,7 @@ impl Admission for PeerAdmission {
                 }
             }
             PeerRejection::TooOld => {
-                if self.state.log_throttle.allow(node, "too old") {
+                if self.directory.log_throttle.allow(node, "too old") {
                     tracing::warn!(
                         node,
                         "a node's binary does not support the cluster version; hint: `evermind cluster` shows the versions. \
@@ -153,7 +148,7 @@ impl Admission for PeerAdmission {
                 }
             }
             reason => {
-                if self.state.log_throttle.allow(node, "refused") {
+                if self.directory.log_throttle.allow(node, "refused") {
                     tracing::warn!(node, %reason, "refused by a peer");
                 }
             }

@@ -22,9 +22,7 @@ use self::progress::Progress;
 use crate::node::config::{ADDRESS_IN_USE, NodeConfig, Timing};
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::shared::preferences::TransferBackoff;
-use crate::node::state::NodeState;
+use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, TransferBackoff};
 use crate::node::writes::proposer::propose;
 use crate::peer::PeerClient;
 
@@ -64,21 +62,29 @@ impl Terms {
     }
 }
 
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, peers: PeerClient, terms: Terms) {
+pub(crate) async fn run(
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    directory: Arc<PeerDirectory>,
+    raft: Raft,
+    peers: PeerClient,
+    terms: Terms,
+) {
     let started = Instant::now();
     let mut probation = Probation::default();
-    let mut leader_changes = state.leader.subscribe();
+    let mut leader_changes = leadership.leader.subscribe();
     let mut backoff = TransferBackoff::default();
     loop {
         let leader = *leader_changes.borrow_and_update();
-        if let Some(node) = leader.leader(state.id) {
-            let is_preferred = state.peers.preferences.borrow().of(node) > terms.preference;
-            backoff.observe(node, node != state.id && is_preferred, Instant::now());
+        if let Some(node) = leader.leader(replica.id) {
+            let is_preferred = directory.preferences.borrow().of(node) > terms.preference;
+            backoff.observe(node, node != replica.id && is_preferred, Instant::now());
         }
         let lead = async {
             if let LeaderHint::Local { term } = leader {
                 let leader = Leader {
-                    state: &state,
+                    replica: &replica,
+                    directory: &directory,
                     raft: &raft,
                     peers: &peers,
                     started,
@@ -126,7 +132,8 @@ pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Fo
 }
 
 struct Leader<'a> {
-    state: &'a Arc<NodeState>,
+    replica: &'a Replica,
+    directory: &'a PeerDirectory,
     raft: &'a Raft,
     peers: &'a PeerClient,
     /// The start of this node.
@@ -140,8 +147,8 @@ struct Leader<'a> {
 
 impl Leader<'_> {
     async fn run(&self, probation: &mut Probation) {
-        let mut members = self.state.members.subscribe();
-        let mut preferences = self.state.peers.preferences.subscribe();
+        let mut members = self.replica.members.subscribe();
+        let mut preferences = self.directory.preferences.subscribe();
         let mut progress = Progress::default();
         let mut stalled_since = None;
         let mut hand_over_at = self.since + self.wait;
@@ -178,7 +185,7 @@ impl Leader<'_> {
                         to,
                         "transferring leadership to a node with a higher leader priority"
                     );
-                    if let Err(why) = transfer(self.raft, self.state, Some(to)).await {
+                    if let Err(why) = transfer(self.raft, self.directory, Some(to)).await {
                         tracing::warn!(%why, "leadership transfer to the preferred node failed; retrying later");
                     }
                     hand_over_at = Instant::now() + self.wait;
@@ -207,7 +214,7 @@ impl Leader<'_> {
     async fn raise_cluster_version(&self, view: &View, probation: &mut Probation) {
         if let Some(time) = self.terms.auto_level_after
             && let Some(cluster_version) = probation.passed(view, time, Instant::now())
-            && self.state.peers.older_than(cluster_version).is_none()
+            && self.directory.older_than(cluster_version).is_none()
         {
             tracing::info!(
                 cluster_version,
@@ -224,8 +231,11 @@ impl Leader<'_> {
 
     /// Returns the node in `nodes` with the highest leader priority, if it exceeds this node's.
     fn preferred(&self, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let others = nodes.iter().copied().filter(|node| *node != self.state.id);
-        let preferences = self.state.peers.preferences.borrow();
+        let others = nodes
+            .iter()
+            .copied()
+            .filter(|node| *node != self.replica.id);
+        let preferences = self.directory.preferences.borrow();
         preferences.above(self.terms.preference, others)
     }
 
@@ -245,7 +255,7 @@ impl Leader<'_> {
 
     fn look(&self, progress: &mut Progress) -> View {
         let now = Instant::now();
-        let me = self.state.id;
+        let me = self.replica.id;
         let (followed, last, membership) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -263,7 +273,7 @@ impl Leader<'_> {
             silence_max,
         );
         let membership = membership.membership();
-        let (members, busy, cluster_version) = self.state.table.read(|table| {
+        let (members, busy, cluster_version) = self.replica.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();
             let busy = members.keys().filter(|node| table.has_requests_of(**node));
             let busy = busy.copied().collect();
@@ -304,7 +314,7 @@ impl Leader<'_> {
                 self.change(Change::ReplaceAllVoters(nodes)).await
             }
             Step::RemoveNodes(nodes) => self.change(Change::RemoveNodes(nodes)).await,
-            Step::HandOver(to) => transfer(self.raft, self.state, Some(to)).await,
+            Step::HandOver(to) => transfer(self.raft, self.directory, Some(to)).await,
             Step::Change(change) => self.propose(Action::ChangeMember(change)).await,
             Step::Refuse(node) => {
                 tracing::warn!(
@@ -356,7 +366,8 @@ impl Leader<'_> {
         let on_result = move |is_rejected| {
             let _ = applied.send(is_rejected);
         };
-        if !propose(&self.state.clock, self.raft, self.term, command, on_result).await {
+        let clock = &self.replica.clock;
+        if !propose(clock, self.raft, self.term, command, on_result).await {
             return Err(CANNOT_WRITE.to_owned());
         }
         match timeout(APPLIED_WITHIN, result).await {

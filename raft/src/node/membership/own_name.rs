@@ -9,26 +9,32 @@ use evermind_lock::names::NodeName;
 use evermind_lock::table::LockTable;
 use tokio::time::sleep;
 
-use crate::node::state::NodeState;
+use crate::node::shared::Replica;
+use crate::node::writes::writer::Writer;
 use crate::peer::{PeerEndpoint, host_of};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Records `name` as soon as it is free. Returns when this member has a name.
-pub(crate) async fn run(state: Arc<NodeState>, endpoint: Arc<PeerEndpoint>, name: NodeName) {
-    let node = state.id;
-    let mut members = state.members.subscribe();
+pub(crate) async fn run(
+    replica: Arc<Replica>,
+    writer: Arc<Writer>,
+    endpoint: Arc<PeerEndpoint>,
+    name: NodeName,
+) {
+    let node = replica.id;
+    let mut members = replica.members.subscribe();
     loop {
         members.mark_unchanged();
-        if state.table.read(|table| table.member_name(node).is_some()) {
+        if replica.read(|table| table.member_name(node).is_some()) {
             return;
         }
         // Peers would demand the name in the certificate.
         let certificate = endpoint.wrap.certificate();
         let is_certified = certificate.is_none_or(|names| names.covers(name.as_str()));
-        if is_certified && state.table.read(|table| is_free(table, node, &name)) {
+        if is_certified && replica.read(|table| is_free(table, node, &name)) {
             let name = name.clone();
-            let _ = state.writer.decide(Action::NameMember { node, name }).await;
+            let _ = writer.decide(Action::NameMember { node, name }).await;
             sleep(RETRY_AFTER).await;
         } else if members.changed().await.is_err() {
             return;

@@ -12,9 +12,7 @@ use evermind_storage::data_dir::{ClusterId, DataDir, DataDirError, LocalMember, 
 use evermind_storage::disk::Disk;
 use tokio::time::{Instant, sleep};
 
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::shared::shutdown::StopReason;
-use crate::node::state::NodeState;
+use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, Shutdown, StopReason};
 use crate::node::waiting::Waiting;
 use crate::node::waiting::succession;
 use crate::peer::{Contact, PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
@@ -26,8 +24,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns this member's reply to a survey.
-pub(crate) fn describe(state: &NodeState, own: &LocalMember) -> Survey {
-    let mut survey = state.table.read(|table| Survey {
+pub(crate) fn describe(replica: &Replica, own: &LocalMember) -> Survey {
+    let mut survey = replica.read(|table| Survey {
         name: Some(own.name.clone()),
         cluster: Some(own.cluster),
         first_token: first_token(table, own),
@@ -39,7 +37,7 @@ pub(crate) fn describe(state: &NodeState, own: &LocalMember) -> Survey {
                 peer: member.info.peer.clone(),
             })
             .collect(),
-        wall_ms: state.clock.wall_ms(),
+        wall_ms: replica.clock.wall_ms(),
     });
     if let Some(plan) = own.plan.as_ref().filter(|_| survey.members.is_empty()) {
         survey.admitted = plan.members.iter().filter_map(|m| m.name.clone()).collect();
@@ -54,25 +52,28 @@ fn first_token(table: &LockTable, own: &LocalMember) -> u64 {
 
 /// Returns this member's reply to a survey by the node `from`, which runs release 0.2.0. That release
 /// stops for any cluster with a higher first token, so an unrelated cluster is not told the token.
-pub(crate) fn describe_to_old(state: &NodeState, own: &LocalMember, from: &Contact) -> Survey {
-    let mut survey = describe(state, own);
+pub(crate) fn describe_to_old(
+    replica: &Replica,
+    succession: &Succession,
+    own: &LocalMember,
+    from: &Contact,
+) -> Survey {
+    let mut survey = describe(replica, own);
     if from
         .cluster
-        .is_some_and(|other| other != own.cluster && !succession_of(state).lineage.names(other))
+        .is_some_and(|other| other != own.cluster && !succession.lineage.names(other))
     {
         survey.first_token = 0;
     }
     survey
 }
 
-pub(crate) fn succession_of(state: &NodeState) -> Succession {
+pub(crate) fn succession_of(replica: &Replica, leadership: &Leadership) -> Succession {
     // A restored node that still waits for its first start must not stop the cluster that it waits for.
-    let lineage = state
-        .table
-        .read(|table| (!table.is_unused()).then(|| table.lineage().clone()));
+    let lineage = replica.read(|table| (!table.is_unused()).then(|| table.lineage().clone()));
     Succession {
         lineage: lineage.unwrap_or_default(),
-        has_leader: state.leader() != LeaderHint::None,
+        has_leader: leadership.leader() != LeaderHint::None,
     }
 }
 
@@ -85,7 +86,8 @@ fn supersedes(other: &Succession, cluster: ClusterId, is_leaderless: bool) -> bo
 }
 
 pub(crate) struct Seeds {
-    pub(crate) state: Arc<NodeState>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) directory: Arc<PeerDirectory>,
     pub(crate) peers: PeerClient,
     pub(crate) own: Arc<LocalMember>,
     /// The configured seeds. A drill has none, and is never superseded.
@@ -107,7 +109,7 @@ impl Seeds {
         if self.configured.is_empty() {
             return Ok(());
         }
-        let lineage = self.state.table.read(|table| table.lineage().clone());
+        let lineage = self.replica.read(|table| table.lineage().clone());
         let old_members = self.pending_addresses();
         loop {
             if let Err(reason) = self.survey(true).await {
@@ -149,7 +151,7 @@ impl Seeds {
                 format!("{host}:{port}")
             }
         };
-        self.state.table.read(|table| {
+        self.replica.read(|table| {
             table
                 .pending_names()
                 .map(|(name, _)| address(name.as_str()))
@@ -158,11 +160,11 @@ impl Seeds {
     }
 
     /// Surveys the seeds while there is no leader, a member is unreachable, or a name is pending.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, leadership: Arc<Leadership>, shutdown: Arc<Shutdown>) {
         if self.configured.is_empty() {
             return;
         }
-        let mut leader = self.state.leader.subscribe();
+        let mut leader = leadership.leader.subscribe();
         let mut changes = leader.clone();
         let mut pause = PAUSE_MIN;
         let mut had_leader = Instant::now();
@@ -171,7 +173,7 @@ impl Seeds {
             let idle_since = Instant::now();
             // After a restore the other names are pending. Their machines may be restored too.
             let has_pending = |table: &LockTable| table.pending_names().next().is_some();
-            if !self.state.table.read(has_pending) {
+            if !self.replica.read(has_pending) {
                 tokio::select! {
                     biased;
                     () = self.peers.endpoint().unreachable.notified() => {}
@@ -183,12 +185,12 @@ impl Seeds {
             } else {
                 (pause * 2).min(PAUSE_MAX)
             };
-            if changes.borrow_and_update().has_changed() || self.state.leader() != LeaderHint::None
+            if changes.borrow_and_update().has_changed() || leadership.leader() != LeaderHint::None
             {
                 had_leader = Instant::now();
             }
             if let Err(reason) = self.survey(had_leader.elapsed() >= LEADERLESS_AFTER).await {
-                return self.state.shutdown.request(reason);
+                return shutdown.request(reason);
             }
         }
     }
@@ -210,7 +212,7 @@ impl Seeds {
                 Some(_) if supersedes(&reply.succession, self.own.cluster, is_leaderless) => {
                     return Err(StopReason::Superseded { by: reply.address });
                 }
-                Some(_) if self.state.log_throttle.allow(0, "foreign seed") => tracing::warn!(
+                Some(_) if self.directory.log_throttle.allow(0, "foreign seed") => tracing::warn!(
                     seed = reply.address,
                     "a seed belongs to another cluster; hint: stop the nodes of the obsolete cluster, or correct the seeds"
                 ),
@@ -223,13 +225,14 @@ impl Seeds {
     /// Takes addresses and names from a node of this cluster. Every connection to such an address
     /// still has to pass the handshake, so a clone or a stale reply does no harm.
     fn learn(&self, reply: Surveyed) {
-        let (state, book) = (&self.state, &self.peers.endpoint().addresses);
+        let replica = &self.replica;
+        let book = &self.peers.endpoint().addresses;
         let (node, peer) = (reply.contact.node, &reply.contact.info.peer);
         let members = &reply.survey.members;
         let listed = members.iter().map(|member| (member.node, &member.peer));
         for (node, peer) in std::iter::once((node, peer)).chain(listed) {
-            let is_removed = state.table.read(|table| table.is_removed(node));
-            if node != state.id && !is_removed && !peer.is_empty() && book.get(node).is_none() {
+            let is_removed = replica.read(|table| table.is_removed(node));
+            if node != replica.id && !is_removed && !peer.is_empty() && book.get(node).is_none() {
                 book.set(node, peer.clone());
                 self.peers.connect(node);
             }
@@ -237,7 +240,7 @@ impl Seeds {
         let names = members
             .iter()
             .filter_map(|m| Some((m.node, m.name.clone()?)));
-        state.peers.hear_names(names);
+        self.directory.hear_names(names);
         book.set_found(node, reply.target);
     }
 }

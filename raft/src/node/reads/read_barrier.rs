@@ -13,8 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::read_index::confirmed;
 use crate::api::NodeError;
 use crate::node::consensus::Raft;
-use crate::node::shared::leader_hint::LeaderHint;
-use crate::node::state::NodeState;
+use crate::node::shared::{LeaderHint, Leadership, Replica};
 use crate::node::writes::writer::LEADER_WAIT_MAX;
 use crate::peer::PeerClient;
 
@@ -30,9 +29,14 @@ pub(crate) struct ReadBarrier {
 }
 
 impl ReadBarrier {
-    pub(crate) fn start(state: Arc<NodeState>, raft: Raft, peers: PeerClient) -> Self {
+    pub(crate) fn start(
+        replica: Arc<Replica>,
+        leadership: Arc<Leadership>,
+        raft: Raft,
+        peers: PeerClient,
+    ) -> Self {
         let (reads, queue) = mpsc::unbounded_channel();
-        tokio::spawn(run(state, raft, peers, queue));
+        tokio::spawn(run(replica, leadership, raft, peers, queue));
         Self { reads }
     }
 
@@ -53,7 +57,8 @@ impl ReadBarrier {
 }
 
 async fn run(
-    state: Arc<NodeState>,
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
     raft: Raft,
     peers: PeerClient,
     mut queue: mpsc::UnboundedReceiver<Done>,
@@ -62,7 +67,7 @@ async fn run(
     while queue.recv_many(&mut batch, usize::MAX).await > 0 {
         // Reads that arrive from here on wait for the next confirmation: this one may have read the
         // commit index before the writes that they must see.
-        let result = confirm(&state, &raft, &peers).await;
+        let result = confirm(&replica, &leadership, &raft, &peers).await;
         evermind_lock::mutant!(ReadJoinsRound: while let Ok(late) = queue.try_recv() { batch.push(late); });
         for done in batch.drain(..) {
             // The client may have disconnected.
@@ -71,15 +76,20 @@ async fn run(
     }
 }
 
-async fn confirm(state: &NodeState, raft: &Raft, peers: &PeerClient) -> Result<(), NodeError> {
+async fn confirm(
+    replica: &Replica,
+    leadership: &Leadership,
+    raft: &Raft,
+    peers: &PeerClient,
+) -> Result<(), NodeError> {
     let deadline = Instant::now() + LEADER_WAIT_MAX;
-    let mut changes = state.leader.subscribe();
+    let mut changes = leadership.leader.subscribe();
     loop {
         let leader = *changes.borrow_and_update();
         // 1. Get a commit index from a leader that a majority has confirmed since the read arrived.
         if let Some(index) = read_index(leader, raft, peers).await {
             // 2. Wait until this node has applied it. Any node can serve the read then.
-            let mut applied = state.applied.subscribe();
+            let mut applied = replica.applied.subscribe();
             let reached = timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await;
             return reached
                 .map_err(|_| NodeError::no_leader())?

@@ -12,7 +12,6 @@ pub(crate) struct Counters {
     pub(crate) releases: AtomicU64,
     pub(crate) expiries: AtomicU64,
     pub(crate) forced_releases: AtomicU64,
-    pub(crate) leader_changes: AtomicU64,
 }
 
 impl Counters {
@@ -34,9 +33,5 @@ impl Counters {
             };
             counter.fetch_add(1, Ordering::Relaxed);
         }
-    }
-
-    pub(crate) fn leader_changed(&self) {
-        self.leader_changes.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -3,9 +3,10 @@
 use evermind_lock::command::NodeId;
 
 /// The leader as seen by this node. When it changes, commands already sent may be lost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum LeaderHint {
     /// No leader is known, or the leader is unreachable or has lost its quorum.
+    #[default]
     None,
     Local {
         term: u64,

@@ -6,9 +6,10 @@ use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::preferences::Preferences;
+use crate::log_throttle::PeerLogThrottle;
 use crate::peer::{AddressBook, Contact};
 
 /// Each peer's address, last handshake and leader priority. Addresses come from the configuration
@@ -19,6 +20,9 @@ pub(crate) struct PeerDirectory {
     /// Names from the bootstrap plan and from surveys, for members that the table lacks so far.
     names: Mutex<BTreeMap<NodeId, NodeName>>,
     pub(crate) preferences: watch::Sender<Preferences>,
+    pub(crate) log_throttle: PeerLogThrottle,
+    /// Notified when this node's snapshot could not be read, or a peer rejected it.
+    pub(crate) snapshot_failed: Notify,
 }
 
 impl PeerDirectory {
@@ -28,6 +32,8 @@ impl PeerDirectory {
             contacts: Mutex::default(),
             names: Mutex::default(),
             preferences: watch::Sender::default(),
+            log_throttle: PeerLogThrottle::default(),
+            snapshot_failed: Notify::new(),
         }
     }
 

@@ -9,7 +9,8 @@ use evermind_lock::table::LockTable;
 use tokio::time::{sleep, timeout};
 
 use crate::node::reads::read_barrier::ReadBarrier;
-use crate::node::state::NodeState;
+use crate::node::shared::{Replica, Shutdown};
+use crate::node::writes::writer::Writer;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -22,21 +23,25 @@ const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Sets `is_caught_up` once a linearizable read has succeeded and the initial API key is applied.
 pub(crate) async fn run(
-    state: Arc<NodeState>,
+    replica: Arc<Replica>,
+    writer: Arc<Writer>,
+    shutdown: Arc<Shutdown>,
     read_barrier: ReadBarrier,
     bootstrap_key: Option<KeyHash>,
     is_caught_up: Arc<AtomicBool>,
 ) {
     while read_barrier.wait().await.is_err() {
-        if state.shutdown.has_begun() {
+        if shutdown.has_begun() {
             return;
         }
         sleep(RETRY_AFTER).await;
     }
-    state.caught_up();
-    let mut applied = state.applied.subscribe();
+    // Entries applied from now on are recent, so their timestamps estimate the current time.
+    replica.clock.caught_up(replica.read(LockTable::wall_ms));
+    writer.caught_up();
+    let mut applied = replica.applied.subscribe();
     let bootstrapped = applied.wait_for(|_| {
-        state.table.read(|table| {
+        replica.read(|table| {
             table.global_prefix().is_some()
                 && bootstrap_key.is_none_or(|key| table.api_key(&key).is_some())
         })
@@ -48,11 +53,11 @@ pub(crate) async fn run(
     }
     // Until then, a new cluster is below the version that its members support.
     let is_recorded = |table: &LockTable| table.members().all(|member| member.disk.is_some());
-    let recorded = applied.wait_for(|_| state.table.read(is_recorded));
+    let recorded = applied.wait_for(|_| replica.read(is_recorded));
     let _ = timeout(MEMBERS_WAIT_MAX, recorded).await;
     is_caught_up.store(true, Ordering::Release);
     tracing::info!(
-        applied = state.applied_index(),
+        applied = replica.applied_index(),
         "caught up with the cluster"
     );
 }

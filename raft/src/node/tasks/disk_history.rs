@@ -9,8 +9,7 @@ use tokio::time::sleep;
 
 use crate::log_throttle::LogThrottle;
 use crate::node::membership::history_store::HistoryStore;
-use crate::node::shared::shutdown::StopReason;
-use crate::node::state::NodeState;
+use crate::node::shared::{Replica, Shutdown, StopReason};
 use crate::peer::PeerClient;
 
 /// Interval at which a node reports its newest durable log entry to its peers. With these reports,
@@ -21,7 +20,8 @@ const EVERY: Duration = Duration::from_millis(500);
 /// Reports this node's newest durable, committed entry to the peers, and saves their reports. Runs
 /// until the node stops, and sleeps while nothing changes.
 pub(crate) async fn run(
-    state: Arc<NodeState>,
+    replica: Arc<Replica>,
+    shutdown: Arc<Shutdown>,
     peers: PeerClient,
     histories: Arc<HistoryStore>,
     mut synced: watch::Receiver<Option<LogId>>,
@@ -39,7 +39,7 @@ pub(crate) async fn run(
         sleep(EVERY).await;
         let on_disk = *synced.borrow_and_update();
         // An entry that is applied is committed.
-        let applied = state.table.progress().last_applied;
+        let applied = replica.table.progress().last_applied;
         if let Some(applied) = applied.filter(|applied| on_disk >= Some(*applied)) {
             peers.tell_synced(applied.into());
         }
@@ -53,7 +53,7 @@ pub(crate) async fn run(
                 histories.news.notify_one();
             }
             Err(error) => {
-                state.shutdown.request(StopReason::DataDir(Arc::new(error)));
+                shutdown.request(StopReason::DataDir(Arc::new(error)));
                 return;
             }
         }

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
 use crate::node::membership::history_store::HistoryStore;
-use crate::node::state::NodeState;
+use crate::node::shared::{Leadership, PeerDirectory};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
@@ -21,8 +21,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// instead of time avoids a false alarm after the process was suspended.
 const CHECKS_MAX: u32 = 6;
 
-/// Keeps [`NodeState::disk_stalled`] up to date. Sleeps while nothing is written.
-pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<HistoryStore>) {
+/// Keeps [`Leadership::disk_stalled`] up to date. Sleeps while nothing is written.
+pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: Arc<HistoryStore>) {
     let (mut log_write, mut peers_write) = (PendingWrite::default(), PendingWrite::default());
     loop {
         if log_write.id.is_none() && peers_write.id.is_none() {
@@ -36,10 +36,10 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<His
         log_write.observe(log.pending_write());
         peers_write.observe(histories.pending_write());
         let is_stalled = log_write.is_stalled() || peers_write.is_stalled();
-        if is_stalled == state.is_disk_stalled() {
+        if is_stalled == leadership.is_disk_stalled() {
             continue;
         }
-        state.disk_stalled.send_replace(is_stalled);
+        leadership.disk_stalled.send_replace(is_stalled);
         if is_stalled {
             tracing::error!(
                 "the disk is stalled: a write to the data directory has not completed for 3 s, so this node \
@@ -53,8 +53,12 @@ pub(crate) async fn run(state: Arc<NodeState>, log: LogStore, histories: Arc<His
 
 /// Transfers leadership whenever this node is the leader and its disk is stalled. This is a
 /// separate task so that stall detection continues if the transfer blocks on the disk.
-pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
-    let mut stalled = state.disk_stalled.subscribe();
+pub(crate) async fn step_down(
+    leadership: Arc<Leadership>,
+    directory: Arc<PeerDirectory>,
+    raft: Raft,
+) {
+    let mut stalled = leadership.disk_stalled.subscribe();
     let mut handled_vote = None;
     while stalled.wait_for(|is_stalled| *is_stalled).await.is_ok() {
         let vote = Some(raft.metrics().borrow_watched().vote);
@@ -63,7 +67,7 @@ pub(crate) async fn step_down(state: Arc<NodeState>, raft: Raft) {
             // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect
             // a leader even if the chosen successor cannot take over. One attempt is therefore
             // enough.
-            let _ = transfer(&raft, &state, None).await;
+            let _ = transfer(&raft, &directory, None).await;
         }
         sleep(CHECK_EVERY).await;
     }

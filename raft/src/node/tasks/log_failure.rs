@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use evermind_storage::log::LogStore;
 
-use crate::node::shared::shutdown::StopReason;
-use crate::node::state::NodeState;
+use crate::node::shared::{Shutdown, StopReason};
 
 /// Waits for a log write to fail, then stops the node.
-pub(crate) async fn run(state: Arc<NodeState>, log: LogStore) {
+pub(crate) async fn run(shutdown: Arc<Shutdown>, log: LogStore) {
     let failure = log.failed().await;
-    state.shutdown.request(StopReason::Log(failure));
+    shutdown.request(StopReason::Log(failure));
 }

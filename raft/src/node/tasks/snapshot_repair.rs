@@ -9,16 +9,16 @@ use evermind_storage::state_machine::SnapshotStore;
 use tokio::time::{Instant, sleep};
 
 use crate::node::consensus::Raft;
-use crate::node::state::NodeState;
+use crate::node::shared::PeerDirectory;
 
 /// Minimum interval between snapshot verifications. Each failed snapshot transfer requests a
 /// verification, and transfers can fail ten times a second.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
 /// Verifies the snapshot after each failed transfer. Runs until consensus stops.
-pub(crate) async fn run(state: Arc<NodeState>, raft: Raft, snapshots: Arc<SnapshotStore>) {
+pub(crate) async fn run(directory: Arc<PeerDirectory>, raft: Raft, snapshots: Arc<SnapshotStore>) {
     loop {
-        state.snapshot_failed.notified().await;
+        directory.snapshot_failed.notified().await;
         let Some(snapshot) = snapshots.current() else {
             continue;
         };

@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 pub(crate) use self::applied::FollowUps;
 
 use crate::api::NodeError;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 
 /// Initial resend timeout, doubled at each resend. Only a safety net: a new leader or a broken
 /// connection triggers a resend immediately.

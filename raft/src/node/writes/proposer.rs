@@ -15,7 +15,7 @@ use openraft::raft::ClientWriteResult;
 use super::inflight::{InflightLimit, InflightPermit};
 use super::writer::{Forwarded, ProposerQueue, Writer};
 use crate::node::consensus::Raft;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::node::time::cluster_clock::ClusterClock;
 use crate::peer::{ForwardError, PeerClient};
 

@@ -19,7 +19,7 @@ pub(crate) use self::submit::{LEADER_WAIT_MAX, Submitted};
 use super::operations::Operations;
 use crate::api::NodeError;
 use crate::log_throttle::PeerLogThrottle;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::node::time::cluster_clock::ClusterClock;
 
 /// Maximum number of queued forwarded commands. Beyond it, the connection applies backpressure.

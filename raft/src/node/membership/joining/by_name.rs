@@ -1,7 +1,5 @@
 //! The join of an empty node under a name that the cluster has admitted.
 
-use std::sync::Arc;
-
 use evermind_lock::command::{Action, JoinMember, NodeId};
 use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
@@ -10,13 +8,15 @@ use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::ClusterId;
 
 use super::steps::{audited, decide, dial_back};
-use crate::node::state::NodeState;
+use crate::node::shared::Replica;
+use crate::node::writes::writer::Writer;
 use crate::peer::{Contact, EnrolReply, PeerEndpoint};
 
 /// Adds a node to `cluster` if its name is admitted, and writes an audit event. `voters` are the
 /// voters in the Raft log.
 pub(crate) async fn join(
-    state: &Arc<NodeState>,
+    replica: &Replica,
+    writer: &Writer,
     endpoint: &PeerEndpoint,
     from: &Contact,
     (cluster, name): (ClusterId, NodeName),
@@ -25,10 +25,7 @@ pub(crate) async fn join(
     if endpoint.identity.cluster != Some(cluster) {
         return EnrolReply::NotNow("the contacted node belongs to another cluster".to_owned());
     }
-    if let Some(why) = state
-        .table
-        .read(|table| objection(table, from, &name, voters))
-    {
+    if let Some(why) = replica.read(|table| objection(table, from, &name, voters)) {
         return EnrolReply::NotNow(why);
     }
     if let Err(why) = dial_back(endpoint, from).await {
@@ -41,12 +38,12 @@ pub(crate) async fn join(
         info: from.info.clone(),
     };
     let add = async {
-        Ok(match decide(state, Action::JoinMember(join)).await? {
+        Ok(match decide(writer, Action::JoinMember(join)).await? {
             Outcome::MemberAdded(node) => Ok(node),
             outcome => Err(format!("{outcome:?}")),
         })
     };
-    audited(state, (cluster, from), &details, add).await
+    audited(replica, writer, (cluster, from), &details, add).await
 }
 
 /// Returns the reason why the node cannot join now, if any. Applying the join decides about the

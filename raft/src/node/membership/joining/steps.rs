@@ -1,7 +1,5 @@
 //! The steps of a join that need the network or the log.
 
-use std::sync::Arc;
-
 use evermind_lock::command::{Action, AuditEntry, NodeId};
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::names::AuditText;
@@ -9,7 +7,8 @@ use evermind_lock::outcome::Outcome;
 use evermind_storage::data_dir::ClusterId;
 
 use crate::api::NodeError;
-use crate::node::state::NodeState;
+use crate::node::shared::Replica;
+use crate::node::writes::writer::Writer;
 use crate::peer::{Contact, EnrolReply, PeerEndpoint, survey};
 
 /// Checks that the joining node, and no other node, responds at the address that it advertises.
@@ -36,7 +35,8 @@ pub(super) async fn dial_back(endpoint: &PeerEndpoint, from: &Contact) -> Result
 /// Runs `add`, which returns the new id or the reason for a refusal, between the two halves of an
 /// audit event.
 pub(super) async fn audited(
-    state: &Arc<NodeState>,
+    replica: &Replica,
+    writer: &Writer,
     (cluster, from): (ClusterId, &Contact),
     details: &str,
     add: impl Future<Output = Result<Result<NodeId, String>, NodeError>>,
@@ -48,7 +48,7 @@ pub(super) async fn audited(
         action: audit_text("join"),
         details: audit_text(details),
     };
-    let event = match decide(state, Action::BeginAudit(entry)).await {
+    let event = match decide(writer, Action::BeginAudit(entry)).await {
         Ok(Outcome::Audited(event)) => event,
         Ok(other) => {
             return EnrolReply::NotNow(format!("the audit log cannot be written: {other:?}"));
@@ -57,7 +57,7 @@ pub(super) async fn audited(
     };
     let (reply, text) = match add.await {
         Ok(Ok(node)) => {
-            let peers = state.table.read(|table| {
+            let peers = replica.read(|table| {
                 let others = table.members().filter(|member| member.node != node);
                 others.map(|m| (m.node, m.info.peer.clone())).collect()
             });
@@ -74,7 +74,7 @@ pub(super) async fn audited(
         Err(error) => return not_now(&error),
     };
     let outcome = audit_text(&text);
-    let ended = decide(state, Action::EndAudit { event, outcome }).await;
+    let ended = decide(writer, Action::EndAudit { event, outcome }).await;
     if ended.is_err() {
         tracing::warn!(
             event = event.0,
@@ -94,8 +94,8 @@ fn not_now(error: &NodeError) -> EnrolReply {
     })
 }
 
-pub(super) async fn decide(state: &Arc<NodeState>, action: Action) -> Result<Outcome, NodeError> {
-    Ok(state.writer.decide(action).await?.outcome)
+pub(super) async fn decide(writer: &Writer, action: Action) -> Result<Outcome, NodeError> {
+    Ok(writer.decide(action).await?.outcome)
 }
 
 fn audit_text(text: &str) -> AuditText {

@@ -5,7 +5,7 @@ use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
 use evermind_lock::outcome::{Decision, Granted, HeldReason, Refusal};
 
 use super::*;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::node::testing;
 use crate::node::writes::operations::FollowUps;
 use crate::node::writes::write_limits::WriteLimits;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::api::NodeError;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::node::testing;
 use crate::node::writes::acquisition::Acquisition;
 use crate::node::writes::operations::FollowUps;

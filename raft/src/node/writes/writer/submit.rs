@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Writer;
 use crate::api::NodeError;
-use crate::node::shared::leader_hint::LeaderHint;
+use crate::node::shared::LeaderHint;
 use crate::node::writes::operations::{Answer, AnswerReceiver};
 use crate::node::writes::write_limits::{Admitted, ConcurrencyLimit};
 

@@ -1,0 +1,119 @@
+//! Spawns the background tasks of a node, and gives each only the parts that it uses.
+
+use std::sync::Arc;
+
+use evermind_lock::command::KeyHash;
+use evermind_lock::names::NodeName;
+use evermind_storage::state_machine::SnapshotStore;
+
+use crate::node::handle::Inner;
+use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
+use crate::node::leader::reachability::Reachability;
+use crate::node::leader::{elections, heartbeats, leader_watch, rewind};
+use crate::node::membership::seeds::Seeds;
+use crate::node::membership::{members, own_name};
+use crate::node::tasks::{
+    self, backoff, catch_up, checkpoints, compaction, disk_history, disk_stall, log_failure,
+    snapshot_repair,
+};
+use crate::node::writes::proposer;
+use crate::node::writes::writer::ProposerQueue;
+
+pub(super) fn spawn_consensus_tasks(
+    node: &Inner,
+    terms: members::Terms,
+    queue: ProposerQueue,
+    bootstrap: Bootstrap,
+) {
+    let background = &node.resources.background;
+    let replica = || Arc::clone(&node.state.replica);
+    let leadership = || Arc::clone(&node.state.leadership);
+    let directory = || Arc::clone(&node.state.directory);
+    let raft = || node.raft.clone();
+    let peers = || node.peers.clone();
+    let timing = terms.timing;
+
+    let writer = Arc::clone(&node.state.writer);
+    background.spawn(proposer::run(writer, raft(), peers(), queue));
+    let members = members::run(replica(), leadership(), directory(), raft(), peers(), terms);
+    background.spawn(members);
+    let elections = elections::run(leadership(), raft(), timing, terms.preference);
+    background.spawn(elections);
+    let leader_tasks = LeaderTasks::new(replica(), directory(), raft(), bootstrap, timing.dead);
+    background.spawn(leader_tasks.run(leadership().leader.subscribe()));
+    background.spawn(heartbeats::run(raft(), timing.heartbeat));
+    background.spawn(disk_stall::step_down(leadership(), directory(), raft()));
+    let rewind = rewind::run(replica(), leadership(), directory(), raft(), peers());
+    background.spawn(rewind);
+    background.spawn(backoff::run(raft(), peers()));
+    let reachability = Reachability {
+        id: node.state.replica.id,
+        leadership: leadership(),
+        directory: directory(),
+        raft: raft(),
+        peers: peers(),
+        timing,
+    };
+    background.spawn(reachability.run());
+    background.spawn(leader_watch::run(
+        replica(),
+        leadership(),
+        directory(),
+        Arc::clone(&node.state.shutdown),
+        raft(),
+        peers(),
+        timing,
+    ));
+}
+
+pub(super) fn spawn_member_tasks(
+    node: &Inner,
+    seeds: Seeds,
+    name: NodeName,
+    bootstrap_key: Option<KeyHash>,
+) {
+    let background = &node.resources.background;
+    let replica = || Arc::clone(&node.state.replica);
+    let shutdown = || Arc::clone(&node.state.shutdown);
+    let writer = || Arc::clone(&node.state.writer);
+    let histories = || Arc::clone(&node.histories);
+    let peers = || node.peers.clone();
+
+    let directory = Arc::clone(&node.state.directory);
+    let members = tasks::members::run(replica(), directory, peers(), histories());
+    background.spawn(members);
+    let synced = node.resources.log.watch_synced();
+    let history = disk_history::run(replica(), shutdown(), peers(), histories(), synced);
+    background.spawn(history);
+    background.spawn(seeds.run(Arc::clone(&node.state.leadership), shutdown()));
+    let endpoint = Arc::clone(node.peers.endpoint());
+    background.spawn(own_name::run(replica(), writer(), endpoint, name));
+    background.spawn(catch_up::run(
+        replica(),
+        writer(),
+        shutdown(),
+        node.read_barrier.clone(),
+        bootstrap_key,
+        Arc::clone(&node.is_caught_up),
+    ));
+}
+
+pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, bytes_kept: u64) {
+    let background = &node.resources.background;
+    let state = &node.state;
+    let applied = || state.replica.applied.subscribe();
+    let raft = || node.raft.clone();
+    let log = || node.resources.log.clone();
+
+    let leadership = Arc::clone(&state.leadership);
+    let histories = Arc::clone(&node.histories);
+    background.spawn(disk_stall::run(leadership, log(), histories));
+    background.spawn(log_failure::run(Arc::clone(&state.shutdown), log()));
+    let compaction = compaction::run(applied(), raft(), log(), Arc::clone(&snapshots), bytes_kept);
+    background.spawn(compaction);
+    let directory = Arc::clone(&state.directory);
+    background.spawn(snapshot_repair::run(directory, raft(), snapshots));
+    let table = state.replica.table.clone();
+    let task = Arc::clone(&node.resources.checkpoints);
+    background.spawn(checkpoints::run(applied(), table, task));
+}
