@@ -423,10 +423,6 @@ pub struct History {
     /// The forced releases.
     #[serde(default)]
     pub forced: Vec<Forced>,
-    /// Time by which a new cluster has reached version 2. Earlier grants may lack `owner`,
-    /// `heldFor` and `apiKey`.
-    #[serde(default)]
-    pub upgraded_by: Moment,
     /// The highest limit that an operator tried to set, by semaphore.
     #[serde(default)]
     pub highest_limits: BTreeMap<String, u32>,

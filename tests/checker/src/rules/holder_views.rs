@@ -30,10 +30,6 @@ pub(super) fn check(
         let Some(grant) = by_token.get(&view.token).filter(|_| !holder.is_delayed) else {
             continue;
         };
-        if grant.asked < history.upgraded_by && (&holder.held_ms, &holder.api_key) == (&None, &None)
-        {
-            continue;
-        }
         let has_passed = |held_ms| clocks.deadline(grant.asked, held_ms) <= record.returned;
         let is_right = holder.held_ms.is_some_and(has_passed)
             && used.contains(&(grant.uuid, holder.api_key.as_deref()))

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use evermind_checker::committed::{Committed, NodeLog};
 use evermind_checker::health::check_health;
-use evermind_checker::history::options::Options;
-use evermind_checker::history::{History, Moment, Reply};
+use evermind_checker::history::History;
 use evermind_checker::log_checker::{FinalState, check_log};
 use evermind_checker::stored::StoredNode;
 use evermind_checker::{
@@ -39,7 +38,6 @@ pub(crate) fn check(
     applied: Option<u64>,
 ) -> Verdict {
     load.assign_node_ids(history);
-    history.upgraded_by = upgraded_by(history);
     // Rates are constant for the life of a process: see `setup::RATES`.
     let clocks = ClockBound {
         rate_per_mille: setup.rate_per_mille,
@@ -86,16 +84,6 @@ pub(crate) fn check(
     // A read without an answer needs no resolution.
     verdict.ambiguous = ambiguous.unwrap_or(verdict.ambiguous);
     verdict
-}
-
-/// The first grant with options proves that the new cluster has reached version 2.
-fn upgraded_by(history: &History) -> Moment {
-    let proofs = history.records.iter().filter(|record| {
-        matches!(record.reply, Reply::Granted { .. })
-            && record.details.options != Options::default()
-    });
-    let first = proofs.map(|record| record.returned).min();
-    first.unwrap_or_default()
 }
 
 /// The merged log, up to the newest entry in any answer.
