@@ -1,10 +1,11 @@
-//! Data that a release has written, which every later version must read.
+//! Data that a release has written, which every version that upgrades from it must read.
 //!
 //! `releases/VERSION.tar.gz` has a data directory, a backup, and the responses that the release
-//! gave after a start from that directory. An archive is never changed or deleted.
+//! gave after a start from that directory. An archive is never changed.
 
 mod node;
 mod recording;
+mod retired;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::command::run;
+use crate::harness::command::{Ended, run};
 use crate::harness::http::{Answer, Connection, Request};
 use crate::harness::ports::Ports;
 use crate::harness::process::{NodeProcess, evermind};
@@ -71,6 +71,18 @@ impl Node {
         });
     }
 
+    /// Starts the node, which must exit with an error. Returns its log.
+    pub(super) fn fail_to_start(&self) -> String {
+        self.process.start();
+        let status = self.process.exit(WITHIN);
+        assert!(
+            status.is_some_and(|status| !status.success()),
+            "{}",
+            self.log_text()
+        );
+        self.log_text()
+    }
+
     pub(super) fn stop(&self, signal: Signal) {
         self.process.signal(signal);
         self.process.exit(WITHIN).unwrap();
@@ -78,14 +90,20 @@ impl Node {
 
     /// Runs a command with space-separated arguments, which must succeed. Returns its output.
     pub(super) fn run(&self, words: &str) -> String {
+        let ended = self.try_run(words);
+        assert!(ended.status.success(), "{words}: {ended:?}");
+        ended.stdout.trim().to_owned()
+    }
+
+    pub(super) fn try_run(&self, words: &str) -> Ended {
         let mut command = evermind();
-        (command.args(words.split(' ')).current_dir(self.dir()))
+        command
+            .args(words.split(' '))
+            .current_dir(self.dir())
             .env("EVERMIND_BASE_URL", format!("http://{}", self.process.http))
             .env("EVERMIND_API_KEY", API_KEY)
             .env("EVERMIND_ADMIN_TOKEN", ADMIN_TOKEN);
-        let ended = run(command, WITHIN);
-        assert!(ended.status.success(), "{words}: {ended:?}");
-        ended.stdout.trim().to_owned()
+        run(command, WITHIN)
     }
 
     /// Sends `{path, bearer, body?, idempotencyKey?}`, and returns `{status, body}`.
