@@ -66,7 +66,7 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
     Ok(NodeInfo {
         http: line.word(3)?.to_owned(),
         peer: line.word(4)?.to_owned(),
-        cluster_version: u8::try_from(line.option("level", 1)?).unwrap(),
+        cluster_version: u8::try_from(line.option("level", 2)?).unwrap(),
         ..NodeInfo::default()
     })
 }

@@ -39,7 +39,7 @@ fn line<T: Serialize + Debug>(value: &T) -> String {
     format!("{line} {text}")
 }
 
-fn read<T: DeserializeOwned>(hex: &str) -> Result<T, DecodeError> {
+pub(crate) fn read<T: DeserializeOwned>(hex: &str) -> Result<T, DecodeError> {
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let bytes: Vec<_> = (0..hex.len()).step_by(2).map(byte).collect();
     decode_from_slice(&bytes, standard()).map(|(value, _)| value)
