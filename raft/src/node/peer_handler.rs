@@ -270,14 +270,11 @@ impl PeerHandler for Handler {
                 // The coordinator has not received this node's confirmation.
                 EnrolRequest::Commit(plan) if plan.cluster == own.cluster => EnrolReply::Accepted,
                 EnrolRequest::Propose { cluster, node }
-                | EnrolRequest::Bootstrap { cluster, node }
                     if cluster == own.cluster && node == replica.id =>
                 {
                     EnrolReply::Accepted
                 }
-                EnrolRequest::Propose { .. }
-                | EnrolRequest::Bootstrap { .. }
-                | EnrolRequest::Commit(_) => EnrolReply::has_cluster(),
+                EnrolRequest::Propose { .. } | EnrolRequest::Commit(_) => EnrolReply::has_cluster(),
                 EnrolRequest::JoinByName { cluster, name } => {
                     let metrics = self.raft.server_metrics();
                     let membership = Arc::clone(&metrics.borrow_watched().membership_config);
@@ -286,9 +283,9 @@ impl PeerHandler for Handler {
                     let endpoint = &self.endpoint;
                     by_name::join(replica, writer, endpoint, &from, (cluster, name), &voters).await
                 }
-                EnrolRequest::RetiredJoin | EnrolRequest::RetiredJoinReplacing => {
-                    EnrolReply::retired()
-                }
+                EnrolRequest::RetiredBootstrap
+                | EnrolRequest::RetiredJoin
+                | EnrolRequest::RetiredJoinReplacing => EnrolReply::retired(),
             }
         })
     }

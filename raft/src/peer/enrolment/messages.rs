@@ -16,19 +16,13 @@ pub enum EnrolRequest {
         /// The id of the receiving node.
         node: NodeId,
     },
-    /// Makes the receiver a member, once all initial members have accepted the cluster id. Only
-    /// release 0.1.0 sends it: see [`EnrolRequest::Commit`].
-    Bootstrap {
-        /// The random cluster id.
-        cluster: ClusterId,
-        /// The id of the receiving node.
-        node: NodeId,
-    },
-    /// Retired: a join with a token. Keeps the tags of the later variants.
+    /// Retired: the predecessor of [`EnrolRequest::Commit`]. Keeps the tags of the later variants.
+    RetiredBootstrap,
+    /// Retired: a join with a token.
     RetiredJoin,
     /// Retired: a join with a token that names the member to replace.
     RetiredJoinReplacing,
-    /// Requests the receiver's [`Survey`]. Release 0.1.0 cannot decode this or any later request.
+    /// Requests the receiver's [`Survey`].
     Survey,
     /// Makes the receiver a member, once all initial members have accepted the cluster id.
     Commit(BootstrapPlan),
@@ -50,9 +44,8 @@ pub enum EnrolReply {
     Accepted,
     /// The request is permanently rejected, for the given reason. The sender must not retry.
     Refused(String),
-    /// The node rejects the proposed cluster id, because it has already accepted a lower one. Only
-    /// release 0.1.0 sends it.
-    Outbid,
+    /// Retired: the rejection of a proposed cluster id. Keeps the tags of the later variants.
+    RetiredOutbid,
     /// The join succeeded: the requesting node is now a member.
     Joined {
         /// The random cluster id.
@@ -86,7 +79,7 @@ impl EnrolReply {
 /// A node's description of itself and its cluster. It comes from local state, which may be stale.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
-    /// The name of the node; `None` if it runs release 0.1.0.
+    /// The name of the node. Every supported release reports it.
     pub name: Option<NodeName>,
     /// The node's cluster; `None` if its data directory is empty.
     pub cluster: Option<ClusterId>,

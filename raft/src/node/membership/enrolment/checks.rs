@@ -68,10 +68,7 @@ pub(super) fn planned(
             )));
         }
         let Some(name) = &member.survey.name else {
-            let version = &member.contact.info.version;
-            return Err(misconfigured(format!(
-                "it runs the older release {version}"
-            )));
+            return Err(misconfigured("it reports no name".to_owned()));
         };
         if let Some(why) = unusable(name, member, &others) {
             return Err(misconfigured(why));

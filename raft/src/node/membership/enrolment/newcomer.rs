@@ -122,15 +122,15 @@ impl Newcomer<'_> {
             EnrolRequest::FullSurvey => {
                 return EnrolReply::FullSurvey(self.survey(), Succession::default());
             }
-            EnrolRequest::RetiredJoin | EnrolRequest::RetiredJoinReplacing => {
+            EnrolRequest::RetiredBootstrap
+            | EnrolRequest::RetiredJoin
+            | EnrolRequest::RetiredJoinReplacing => {
                 return EnrolReply::retired();
             }
             EnrolRequest::JoinByName { .. } => {
                 return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());
             }
-            EnrolRequest::Propose { cluster, .. } | EnrolRequest::Bootstrap { cluster, .. } => {
-                *cluster
-            }
+            EnrolRequest::Propose { cluster, .. } => *cluster,
             EnrolRequest::Commit(plan) => plan.cluster,
         };
         let enrolment = self.enrolment();
@@ -144,9 +144,6 @@ impl Newcomer<'_> {
             // The plan names this directory, so this node has accepted the proposal. A later
             // proposal may have replaced it, and cannot succeed any more.
             EnrolRequest::Commit(plan) if enrolment != Enrolment::None => self.place_in(&plan),
-            EnrolRequest::Bootstrap { node, .. } if enrolment == Enrolment::Proposed(cluster) => {
-                Some((node, self.member_of(cluster, 0)))
-            }
             _ => None,
         };
         match place {

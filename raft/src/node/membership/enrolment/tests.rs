@@ -71,12 +71,9 @@ fn commit(cluster: u8, disk: u128) -> EnrolRequest {
 
 #[test]
 fn a_disk_that_has_not_seen_the_proposal_does_not_complete_a_bootstrap() {
-    let (cluster, node) = ([7; 16], 1);
-    for last in [commit(7, 0), EnrolRequest::Bootstrap { cluster, node }] {
-        let (accepted, state) = replies(&[last.clone(), propose(7), last]);
-        assert_eq!(accepted, [false, true, true]);
-        assert_eq!(state, Enrolment::Member(cluster));
-    }
+    let (accepted, state) = replies(&[commit(7, 0), propose(7), commit(7, 0)]);
+    assert_eq!(accepted, [false, true, true]);
+    assert_eq!(state, Enrolment::Member([7; 16]));
     // The plan lists the directory that this one has replaced.
     assert_eq!(replies(&[propose(8), commit(7, 5)]).0, [true, false]);
 }
@@ -135,7 +132,7 @@ fn each_mistake_in_a_member_is_refused() {
             "does not cover",
         ),
         (|b| b.contact.history.disk = 1, "same node"),
-        (|b| b.survey.name = None, "older release"),
+        (|b| b.survey.name = None, "no name"),
     ];
     for (mistake, why) in mistakes {
         let refused = planned(&members(mistake)).unwrap_err();
