@@ -8,7 +8,7 @@ use evermind_lock::outcome::{
 };
 
 /// Evaluates to the names of an enum's variants, each after the prefix. Does not compile if a
-/// variant is missing. Variants after a semicolon are named elsewhere.
+/// variant is missing. Variants after a semicolon are retired, or named elsewhere.
 macro_rules! names {
     ($prefix:literal, $enum:ident: $($variant:ident)* $(; $($skipped:ident)*)?) => {{
         let _exhaustive = |value: &$enum| match value {
@@ -22,11 +22,11 @@ macro_rules! names {
 pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
-            Abandon Acquire AddApiKey AddMember AdmitName BeginAudit Bootstrap ChangeMember
+            Abandon Acquire AddApiKey AddMember AdmitName BeginAudit ChangeMember
             CloseSession CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode
             EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
-            ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
+            ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence; Bootstrap),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet
             MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept
