@@ -1,7 +1,7 @@
 //! The recent grants and waits of each lock, derived from the lock events that a node applies.
 //!
 //! A record describes one request for one lock: its wait and its grant. When memory is short,
-//! records are evicted from the largest identity, and there from the largest group of similar
+//! records are evicted from the largest tenant, and there from the largest group of similar
 //! locks. Every eviction raises the time from which reads report the history as complete.
 
 mod gaps;

@@ -236,7 +236,7 @@ impl LockRecord {
 
     #[cfg(test)]
     pub(super) fn heap_bytes(&self) -> usize {
-        // The longest identity and key, plus their reference counts.
+        // The longest tenant and key, plus their reference counts.
         let name = KEY_BYTES_MAX + IDENTITY_BYTES_MAX + 64;
         let arrivals = self.arrivals.as_ref();
         name + self.current.heap_bytes()

@@ -43,7 +43,7 @@ pub struct LockStatistics {
     slots: HashMap<u64, usize, BuildHasherDefault<HashedAlready>>,
     records: Vec<LockRecord>,
     uses: Vec<Usage>,
-    /// The number of lock records of each identity, by the identity's hash.
+    /// The number of lock records of each tenant, by the tenant's hash.
     shares: BTreeMap<u64, usize>,
     /// Indexes of the records that store their lock's recent acquires for simulation.
     with_arrivals: Vec<usize>,

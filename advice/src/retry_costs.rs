@@ -19,12 +19,12 @@ pub use self::settings::{Cost, RetrySettings};
 
 /// Length of a counting period. Reports cover the current and the previous period.
 const PERIOD: Duration = Duration::from_hours(1);
-/// Maximum number of tenant identities whose retry costs are counted in one hour.
+/// Maximum number of tenants whose retry costs are counted in one hour.
 const IDENTITIES_MAX: usize = 1_024;
 
 /// An acquire that waited for a lock and was granted or timed out.
 pub struct Wait<'a> {
-    /// Identity that owns the lock.
+    /// Tenant that owns the lock.
     pub identity: &'a IdentityId,
     /// Key of the lock; the first key of a multi-key request.
     pub key: &'a Key,
@@ -42,7 +42,7 @@ pub struct Wait<'a> {
 
 type Costs = HashMap<IdentityId, CostsByPrefix>;
 
-/// The quota usage of acquires that waited in the last one to two hours, by tenant identity, key
+/// The quota usage of acquires that waited in the last one to two hours, by tenant, key
 /// prefix and retry settings.
 pub struct RetryCosts(Mutex<Periods>);
 
@@ -62,7 +62,7 @@ impl RetryCosts {
         }))
     }
 
-    /// Records a wait that finished at `now`. Counts at most 1,024 identities per hour.
+    /// Records a wait that finished at `now`. Counts at most 1,024 tenants per hour.
     pub fn note(&self, wait: &Wait<'_>, now: Instant) {
         let (window_ms, attempts) = (wait.window_ms, wait.settings.attempts);
         let charged = |attempts| {

@@ -36,7 +36,7 @@ impl Times {
 /// Usage statistics of one lock over the last 15 to 30 minutes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockSummary {
-    /// Identity and key of the lock.
+    /// Tenant and key of the lock.
     pub resource: Resource,
     /// Time span that the counts cover, in ms.
     pub reach_ms: u64,

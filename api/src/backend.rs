@@ -31,7 +31,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn decide(&self, action: Action) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Works like [`Backend::decide`], for an extend, a release or a session command that a client
-    /// of `identity` sent. If that identity already has many operations in progress, `action` is
+    /// of `identity` sent. If that tenant already has many operations in progress, `action` is
     /// queued before it is proposed.
     fn decide_for(
         &self,
@@ -50,9 +50,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
         read: impl FnOnce(&LockTable) -> T + Send,
     ) -> impl Future<Output = Result<T, NodeError>> + Send;
 
-    /// Lists an identity's locks whose keys start with `prefix` and sort after `after`. Also
+    /// Lists a tenant's locks whose keys start with `prefix` and sort after `after`. Also
     /// returns the position in the event log at which the page was read. Fails like
-    /// [`Backend::read`], or if 16 listings of this identity are already queued.
+    /// [`Backend::read`], or if 16 listings of this tenant are already queued.
     fn list(
         &self,
         consistency: Consistency,

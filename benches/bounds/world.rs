@@ -156,7 +156,7 @@ impl World {
         IdentityId::new(&text(self.number(), IDENTITY_BYTES_MAX)).unwrap()
     }
 
-    /// Returns a second licence of the identity, which expires with the measured entry.
+    /// Returns a second licence of the tenant, which expires with the measured entry.
     pub(crate) fn expiring(&mut self, tenant: &Tenant) -> Tenant {
         self.licence(tenant.identity.clone(), Some(MEASURED_MS))
     }

@@ -327,7 +327,7 @@ impl Client {
     }
 
     /// Like [`Client::list`], for the locks of `identity`, which needs an
-    /// [admin client](Client::admin). `None` selects the API key's own identity.
+    /// [admin client](Client::admin). `None` selects the API key's own tenant.
     pub async fn list_of(
         &self,
         identity: Option<&str>,

@@ -226,7 +226,7 @@ impl State {
     }
 
     /// Returns `true` if `keys` is a multi-key request, and `holder` already holds or waits for one
-    /// of these keys as part of a different set of keys. Only the tenant identity of `resource` is
+    /// of these keys as part of a different set of keys. Only the tenant of `resource` is
     /// used.
     #[inline]
     pub(crate) fn has_other_keys(

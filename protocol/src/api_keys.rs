@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// A request to create an API key. By default the key can acquire and read all locks of its
-/// identity, and does not expire.
+/// tenant, and does not expire.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "licenceKey": "evl_licence-key" }))))]

@@ -84,7 +84,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub cursor: Option<String>,
-    /// The identity (lock namespace) that the lock belongs to. Set only on the admin stream.
+    /// The tenant (lock namespace) that the lock belongs to. Set only on the admin stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub identity: Option<S>,

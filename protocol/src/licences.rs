@@ -36,8 +36,8 @@ pub struct CreateLicenceRequest {
     /// A display name: 1 to 128 bytes of UTF-8 without control characters.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub name: String,
-    /// The identity (lock namespace) of the licence: 1 to 64 letters, digits, `_` or `-`. Licences
-    /// with the same identity share their locks. By default a new identity is generated.
+    /// The tenant (lock namespace) of the licence: 1 to 64 letters, digits, `_` or `-`. Licences
+    /// with the same tenant share their locks. By default a new tenant is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9_-]+$"))]
     pub identity: Option<String>,
@@ -106,7 +106,7 @@ fn some<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Opti
 pub struct NewLicenceKey {
     /// The licence's public id, for example `lic_7`.
     pub id: String,
-    /// The identity (lock namespace) of the licence.
+    /// The tenant (lock namespace) of the licence.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9_-]+$"))]
     pub identity: String,
     /// The secret licence key (`evl_…`), used to create and delete API keys. It is shown only in
@@ -124,7 +124,7 @@ pub struct LicenceInfo {
     /// The display name.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub name: String,
-    /// The identity (lock namespace) of the licence.
+    /// The tenant (lock namespace) of the licence.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9_-]+$"))]
     pub identity: String,
     /// The status of the licence.

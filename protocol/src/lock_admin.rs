@@ -104,7 +104,7 @@ pub struct WaitEdge {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Deadlock {
-    /// The identity (lock namespace) of the locks. Set only for the operator.
+    /// The tenant (lock namespace) of the locks. Set only for the operator.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub identity: Option<String>,
@@ -139,13 +139,13 @@ pub struct Blockers {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadlocksPage {
-    /// The deadlocks, with at most 500 edges for each identity. Can be empty before the last page.
+    /// The deadlocks, with at most 500 edges for each tenant. Can be empty before the last page.
     pub deadlocks: Vec<Deadlock>,
     /// The number of deadlocks that were found for this page, including those that did not fit.
     pub count: u64,
     /// False if a search reached its bound, and may have missed a deadlock.
     pub complete: bool,
-    /// The `cursor` parameter for the next page. Null on the last page, and for a single identity.
+    /// The `cursor` parameter for the next page. Null on the last page, and for a single tenant.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub cursor: Option<String>,
 }

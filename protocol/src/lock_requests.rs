@@ -19,7 +19,7 @@ use crate::wait::Wait;
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AcquireRequest {
-    /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity (tenant) has
+    /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each tenant has
     /// its own key space.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]

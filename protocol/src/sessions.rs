@@ -106,7 +106,7 @@ pub struct ForceReleasedLock {
 pub struct SessionInfo<S = String, M = Metadata> {
     /// The session's public name, for example `ses_7`, needed to close the session by force.
     pub name: String,
-    /// The identity (lock namespace) that the session belongs to. Set only for the operator.
+    /// The tenant (lock namespace) that the session belongs to. Set only for the operator.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub identity: Option<S>,
@@ -139,7 +139,7 @@ pub struct SessionInfo<S = String, M = Metadata> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
 pub struct SessionsPage<S = String, M = Metadata> {
-    /// The sessions, sorted by identity and then oldest first. Can be empty before the last page.
+    /// The sessions, sorted by tenant and then oldest first. Can be empty before the last page.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<SessionInfo>))]
     pub sessions: Vec<SessionInfo<S, M>>,
     /// The `cursor` parameter for the next page. Null on the last page.

@@ -165,11 +165,11 @@ pub enum NodeError {
     #[error("the request was forwarded; its outcome is unknown")]
     Unknown,
     /// The node has [`evermind_lock::limits::OPEN_OPERATIONS_MAX`] pending operations already,
-    /// or the caller's identity stayed at its own limit of pending operations while this request
+    /// or the caller's tenant stayed at its own limit of pending operations while this request
     /// waited for 5 s. Nothing was proposed.
     #[error("{}", evermind_admission::limits::ACQUIRES.refusal.message())]
     TooManyOperations,
-    /// The caller's identity (tenant) already has 16 list requests queued on this node.
+    /// The caller's tenant already has 16 list requests queued on this node.
     #[error("{}", evermind_admission::limits::QUEUED_LISTINGS.refusal.message())]
     TooManyListings,
     /// The leadership transfer failed; contains the reason.

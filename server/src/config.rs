@@ -219,7 +219,7 @@ fn checked_prefix(text: Option<String>) -> Result<String, Failure> {
     )
 }
 
-/// Validates the bootstrap API key, and returns its hash and identity. The key is never stored.
+/// Validates the bootstrap API key, and returns its hash and tenant. The key is never stored.
 fn hashed_key(key: &str) -> Result<(KeyHash, IdentityId), Failure> {
     if let Some(fault) = chosen_key_fault(key) {
         return Err(Failure::usage(format!("--bootstrap-api-key: {fault}"))

@@ -1,4 +1,4 @@
-//! Explains a free lock or an empty list, which may only mean that the identity was the wrong one.
+//! Explains a free lock or an empty list, which may only mean that the tenant was the wrong one.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -19,10 +19,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const OTHER_TEAMS: &str =
     "for another team, pass --identity with its IDENTITY from `evermind licences list`";
 
-/// The result of a command that reads or changes the locks or sessions of one identity.
+/// The result of a command that reads or changes the locks or sessions of one tenant.
 pub(crate) struct Found {
     pub(crate) output: Output,
-    /// Set if the identity had nothing that matches, for example to "no locks".
+    /// Set if the tenant had nothing that matches, for example to "no locks".
     pub(crate) nothing: Option<&'static str>,
 }
 
@@ -35,9 +35,9 @@ impl From<Output> for Found {
     }
 }
 
-/// The identity in which a command has searched, and the credentials that it could use.
+/// The tenant in which a command has searched, and the credentials that it could use.
 pub(crate) struct Search<'a> {
-    /// The value of `--identity`, or `None` for the identity of the API key.
+    /// The value of `--identity`, or `None` for the tenant of the API key.
     pub(crate) identity: Option<&'a str>,
     pub(crate) connection: &'a Connection,
     pub(crate) admin: &'a AdminToken,
@@ -45,9 +45,9 @@ pub(crate) struct Search<'a> {
 
 impl Search<'_> {
     /// Works like [`output::print`]. If nothing was found, also tells an operator where the command
-    /// has searched, and fails if no licence has that identity.
+    /// has searched, and fails if no licence has that tenant.
     ///
-    /// The identity is not checked earlier, because locks can outlive their licence.
+    /// The tenant is not checked earlier, because locks can outlive their licence.
     pub(crate) async fn print(
         &self,
         json: bool,
@@ -70,13 +70,13 @@ impl Search<'_> {
         let is_invalid = error.code() == Some(&Code::InvalidRequest);
         match output::print(json, Err(error), failure) {
             Err(failure) if is_missing => Err(self.explain(failure).await),
-            // The name of a licence need not be a valid identity.
+            // The name of a licence need not be a valid `--identity`.
             Err(failure) if is_invalid => Err(self.place().await.err().unwrap_or(failure)),
             outcome => outcome,
         }
     }
 
-    /// Adds the identity to a failure that reports a missing lock, waiter or session.
+    /// Adds the tenant to a failure that reports a missing lock, waiter or session.
     pub(crate) async fn explain(&self, mut failure: Failure) -> Failure {
         let place = match self.place().await {
             Ok(Some(place)) => place,
@@ -90,8 +90,8 @@ impl Search<'_> {
         failure.hint(hint.unwrap_or_default() + OTHER_TEAMS)
     }
 
-    /// Describes the identity, or returns `None` if there is no admin token to search another.
-    /// Fails if no licence has the identity.
+    /// Describes the tenant, or returns `None` if there is no admin token to search another.
+    /// Fails if no licence has the tenant.
     async fn place(&self) -> Result<Option<String>, Failure> {
         let Ok(operator) = self.admin.client(&self.connection.nodes) else {
             return Ok(None);

@@ -49,7 +49,7 @@ enum Command {
     /// Delete an API key
     ///
     /// All nodes reject the key immediately, and its waiting requests fail. Its locks expire with
-    /// their leases, unless another key of the same identity releases them first. Deleting a key
+    /// their leases, unless another key of the same tenant releases them first. Deleting a key
     /// twice is not an error.
     #[command(verbatim_doc_comment)]
     Delete {

@@ -58,7 +58,7 @@ enum Command {
     },
     /// Change the name, quota or expiry of a licence
     ///
-    /// The licence keeps its keys, identity and usage. Setting a later expiry renews an expired
+    /// The licence keeps its keys, tenant and usage. Setting a later expiry renews an expired
     /// licence; a revoked licence cannot be updated. Prints the updated licence.
     #[command(verbatim_doc_comment)]
     Update {
@@ -100,8 +100,8 @@ struct LicenceArgs {
     /// Display name: 1 to 128 bytes without control characters
     #[arg(long)]
     name: String,
-    /// Identity (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
-    /// [default: a new identity]
+    /// Tenant (lock namespace) of the licence's API keys: 1 to 64 letters, digits, _ and -
+    /// [default: a new tenant]
     #[arg(long, value_name = "IDENTITY", verbatim_doc_comment)]
     identity: Option<String>,
     /// Quota of acquire attempts per period [default: unlimited]

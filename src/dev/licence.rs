@@ -29,7 +29,7 @@ pub(super) async fn valid_key(
     }
     let licence = CreateLicenceRequest {
         name: NAME.to_owned(),
-        // The identity of the bootstrap API key, so that both see the same locks.
+        // The tenant of the bootstrap API key, so that both see the same locks.
         identity: Some(evermind_api::BOOTSTRAP_IDENTITY.to_owned()),
         ..CreateLicenceRequest::default()
     };

@@ -26,10 +26,10 @@ pub(super) struct Target {
     pub(super) scope: Scope,
 }
 
-/// The identity whose locks a command reads or changes, and the credentials to use.
+/// The tenant whose locks a command reads or changes, and the credentials to use.
 #[derive(Debug, clap::Args)]
 pub(super) struct Scope {
-    /// Identity (namespace) of the lock, as printed by `licences list`; authenticates with the
+    /// Tenant (namespace) of the lock, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
     pub(super) identity: Option<String>,
@@ -71,7 +71,7 @@ impl Scope {
     }
 
     /// Returns a client with the admin token, if there is one and no flag has chosen a credential
-    /// or an identity for [`Self::client`].
+    /// or a tenant for [`Self::client`].
     fn spare_operator(&self) -> Option<Client> {
         if self.identity.is_some() || self.connection.has_api_key_flag() {
             return None;
@@ -89,7 +89,7 @@ impl Target {
     }
 
     /// Makes a change that needs the permission `force` with `client`, or else with the admin
-    /// token, if the lock is held and belongs to the identity `default`.
+    /// token, if the lock is held and belongs to the tenant `default`.
     pub(super) async fn force<T>(
         &self,
         client: &Client,

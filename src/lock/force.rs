@@ -20,7 +20,7 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 /// required.
 ///
 /// Needs an API key with the permission `force`, or the admin token and --identity. For a lock of
-/// the identity `default`, as under `evermind dev`, an available admin token is used if the API key
+/// the tenant `default`, as under `evermind dev`, an available admin token is used if the API key
 /// lacks the permission and was not given by a flag.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

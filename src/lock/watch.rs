@@ -41,7 +41,7 @@ pub(super) struct Args {
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["snapshot", "after", "all_identities"])]
     since: Option<Duration>,
-    /// Watch the locks of all identities; authenticates with the admin token instead of an API key
+    /// Watch the locks of all tenants; authenticates with the admin token instead of an API key
     #[arg(long)]
     all_identities: bool,
     #[command(flatten)]

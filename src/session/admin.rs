@@ -25,7 +25,7 @@ struct Scope {
     #[arg(long, value_name = "ID", value_parser = parse_key_id)]
     #[allow(clippy::doc_markdown, reason = "the text is shown by --help")]
     api_key_id: Option<String>,
-    /// Identity (namespace) of the sessions, as printed by `licences list`; authenticates with the
+    /// Tenant (namespace) of the sessions, as printed by `licences list`; authenticates with the
     /// admin token instead of an API key
     #[arg(long)]
     identity: Option<String>,
@@ -86,7 +86,7 @@ impl Scope {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// List the sessions of all identities; authenticates with the admin token instead of an API
+    /// List the sessions of all tenants; authenticates with the admin token instead of an API
     /// key
     #[arg(long, conflicts_with = "identity")]
     all_identities: bool,

@@ -1,4 +1,4 @@
-//! Remembers which keys of an identity have lost their whole history, and when.
+//! Remembers which keys of a tenant have lost their whole history, and when.
 //!
 //! A gap covers one key, or all keys with a prefix. If there are too many gaps, the two most
 //! similar ones are merged into their common prefix. A gap may therefore cover too many keys, but
@@ -49,7 +49,7 @@ fn shortened(text: &str) -> &[u8] {
     &text.as_bytes()[..text.len().min(PREFIX_BYTES_MAX)]
 }
 
-/// The gaps of one identity, sorted by prefix. No gap covers another.
+/// The gaps of one tenant, sorted by prefix. No gap covers another.
 #[derive(Debug, Default)]
 pub(super) struct Gaps(Vec<Gap>);
 

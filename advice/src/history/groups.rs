@@ -1,4 +1,4 @@
-//! Chooses the lock that loses records when an identity has too many.
+//! Chooses the lock that loses records when a tenant has too many.
 //!
 //! Plain LRU would let a job with 100,000 one-off keys evict a lock that is used once a day. Locks
 //! are therefore grouped by the pattern of their key and by their number of records. The group that
@@ -19,7 +19,7 @@ fn pattern(key: &str) -> u8 {
         if word.iter().any(u8::is_ascii_digit) {
             has_id = true;
         } else {
-            // FNV-1a. A collision only affects the identity that chose the keys.
+            // FNV-1a. A collision only affects the tenant that chose the keys.
             let mix = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
             hash = word.iter().fold(hash, mix);
         }
@@ -72,7 +72,7 @@ struct Group {
     bytes: u32,
 }
 
-/// The groups of one identity. `members` is the node's list of memberships, indexed by slot.
+/// The groups of one tenant. `members` is the node's list of memberships, indexed by slot.
 #[derive(Debug)]
 pub(super) struct Groups {
     groups: Box<[Group; (PATTERNS * TIERS) as usize]>,
@@ -92,7 +92,7 @@ impl Groups {
         }
     }
 
-    /// Returns the memory of all locks of the identity.
+    /// Returns the memory of all locks of the tenant.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -131,7 +131,7 @@ impl Groups {
         }
     }
 
-    /// Returns the slot of the lock that loses records next. The identity must have a lock.
+    /// Returns the slot of the lock that loses records next. The tenant must have a lock.
     pub(super) fn victim(&self) -> u32 {
         let largest = self.groups.iter().max_by_key(|group| group.bytes);
         largest.map_or(NONE, |group| group.oldest)

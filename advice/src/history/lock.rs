@@ -17,9 +17,9 @@ const OPEN_BYTES: usize = 288;
 #[derive(Debug)]
 pub(super) struct Lock {
     pub(super) key: Key,
-    /// The hash of the identity and the key.
+    /// The hash of the tenant and the key.
     pub(super) hash: u64,
-    /// The index of the lock's identity.
+    /// The index of the lock's tenant.
     pub(super) tenant: usize,
     /// The cluster time from which no record of this lock is missing, in ms.
     pub(super) complete_ms: u64,

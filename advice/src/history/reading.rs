@@ -20,7 +20,7 @@ const IS_OPEN: u64 = 1 << 63;
 /// Selects the records of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
-    /// The identity whose locks are read.
+    /// The tenant whose locks are read.
     pub identity: IdentityId,
     /// Only the lock with this key.
     pub key: Option<Key>,

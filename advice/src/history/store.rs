@@ -60,7 +60,7 @@ pub(super) struct Store {
     pub(super) members: Vec<Member>,
     pub(super) free_slots: Vec<u32>,
     pub(super) open: BTreeMap<(u32, Open), Record>,
-    /// The index of each identity in `tenants`. Bounded by the number of licences.
+    /// The index of each tenant in `tenants`. Bounded by the number of licences.
     pub(super) identities: BTreeMap<IdentityId, usize>,
     pub(super) tenants: Vec<Tenant>,
     /// Pairs of the binary logarithm of a tenant's memory, and the tenant's index.

@@ -68,7 +68,7 @@ impl Node {
         self.history.record(&events, self.last);
     }
 
-    /// Applies one entry for each change of a lock of the identity `a`.
+    /// Applies one entry for each change of a lock of the tenant `a`.
     fn change(&mut self, key: &str, changes: &[LockChange]) {
         for change in changes {
             self.apply([event("a", key, *change)]);

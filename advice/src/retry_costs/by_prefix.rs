@@ -1,10 +1,10 @@
-//! The costs of one identity, in bounded memory however many locks it has.
+//! The costs of one tenant, in bounded memory however many locks it has.
 
 use super::settings::{Cost, RetrySettings};
 
-/// Maximum cost rows per identity. Above this, the two rows with the most similar keys are merged.
+/// Maximum cost rows per tenant. Above this, the two rows with the most similar keys are merged.
 const ROWS_MAX: usize = 32;
-/// Maximum number of distinct retry settings per identity. It is less than `ROWS_MAX`, so a full
+/// Maximum number of distinct retry settings per tenant. It is less than `ROWS_MAX`, so a full
 /// table always has two rows that share their settings and can be merged.
 const SETTINGS_MAX: usize = 16;
 

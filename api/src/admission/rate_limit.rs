@@ -97,7 +97,7 @@ const KEEP_PER_SECOND_MIN: NonZeroU32 = NonZeroU32::new(100).expect("100 is not 
 
 /// The rate limits of each licence: one for acquires and reads, and one for extends and
 /// releases. Limits are not per API key, because clients can create more keys. API keys from the
-/// node's configuration belong to their identity's built-in licence.
+/// node's configuration belong to their tenant's built-in licence.
 pub(crate) struct LicenceRate {
     requests: Rate<LicenceId>,
     keeping: Rate<LicenceId>,

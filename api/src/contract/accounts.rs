@@ -43,7 +43,7 @@ pub(crate) fn key_terms(request: &ApiKeyRequest, now_ms: u64) -> Result<KeyTerms
     })
 }
 
-/// Validates a request for a licence, and generates an identity if the request has none.
+/// Validates a request for a licence, and generates a tenant id if the request has none.
 pub(crate) fn new_licence(
     request: &CreateLicenceRequest,
     key: KeyHash,

@@ -112,7 +112,7 @@ pub(crate) struct BlockersQuery {
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeadlocksQuery {
     pub(crate) identity: Option<IdentityId>,
-    /// The last identity that the previous page has searched.
+    /// The last tenant that the previous page has searched.
     #[serde(rename = "cursor")]
     pub(crate) after: Option<IdentityId>,
     #[serde(default = "linearizable", deserialize_with = "consistency")]
@@ -123,9 +123,9 @@ pub(crate) struct DeadlocksQuery {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SessionsQuery {
-    /// The identity whose sessions are listed. Only an operator can set this parameter.
+    /// The tenant whose sessions are listed. Only an operator can set this parameter.
     pub(crate) identity: Option<IdentityId>,
-    /// The identity and the number of the last session on the previous page.
+    /// The tenant and the number of the last session on the previous page.
     #[serde(default, rename = "cursor", deserialize_with = "parse_session_cursor")]
     pub(crate) after: Option<(IdentityId, u64)>,
     #[serde(default = "default_limit", deserialize_with = "limit")]

@@ -445,7 +445,7 @@ fn limit(which: Limit) -> String {
 }
 
 /// Returns the advice that ends a `limit_reached` message. Some limits apply to a pool that all
-/// identities share. For these, the advice explains that an identity is refused once it has used
+/// tenants share. For these, the advice explains that a tenant is refused once it has used
 /// its share, even if the pool is not full.
 fn limit_advice(which: Limit) -> &'static str {
     match which {

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 use crate::limits::SECRET_BYTES_MAX;
 
-/// The identity of a cluster's first API key.
+/// The tenant of a cluster's first API key.
 pub const BOOTSTRAP_IDENTITY: &str = "default";
 
 /// The minimum length of an API key that an operator has chosen.
@@ -30,7 +30,7 @@ static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
 /// The kind of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretKind {
-    /// An API key (`evk_…`), which gives access to the locks of an identity.
+    /// An API key (`evk_…`), which gives access to the locks of a tenant.
     ApiKey,
     /// A licence key (`evl_…`), which allows creating and deleting API keys.
     LicenceKey,
@@ -155,7 +155,7 @@ pub fn hash(text: &[u8]) -> KeyHash {
     KeyHash(Sha256::digest(text).into())
 }
 
-/// Generates an identity for a licence that was created without one.
+/// Generates a tenant id for a licence that was created without one.
 pub(crate) fn new_identity() -> Result<String, getrandom::Error> {
     let mut bytes = [0; IDENTITY_BYTES];
     getrandom::fill(&mut bytes)?;

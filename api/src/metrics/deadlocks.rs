@@ -19,16 +19,16 @@ use crate::backend::Backend;
 /// The time that one scrape spends on the search. The next scrape resumes it.
 const SCRAPE_TIME: Duration = Duration::from_millis(250);
 
-/// The number of deadlocks of each identity, and `true` if its search was complete.
+/// The number of deadlocks of each tenant, and `true` if its search was complete.
 type Results = BTreeMap<IdentityId, (usize, bool)>;
 
-/// The results of a search that visits the identities in turn, each with a budget of its own.
+/// The results of a search that visits the tenants in turn, each with a budget of its own.
 #[derive(Default)]
 pub(crate) struct DeadlockCounts(Mutex<Rounds>);
 
 #[derive(Default)]
 struct Rounds {
-    /// The round in progress. Its last identity is the one after which it resumes.
+    /// The round in progress. Its last tenant is the one after which it resumes.
     current: Results,
     previous: Results,
 }
@@ -50,7 +50,7 @@ impl Rounds {
         self.current.keys().next_back()
     }
 
-    /// Searches the remaining identities of the current round. Cancel-safe.
+    /// Searches the remaining tenants of the current round. Cancel-safe.
     async fn finish(&mut self, backend: &impl Backend, budget: &TimeBudget) {
         while let Some(identity) = read(backend, |t| t.next_identity_with_waits(self.last())) {
             let search = || read(backend, |table| Some(table.deadlocks(&identity, "")));
@@ -61,7 +61,7 @@ impl Rounds {
         self.previous = std::mem::take(&mut self.current);
     }
 
-    /// Returns the deadlocks and the incomplete searches, from each identity's newest result.
+    /// Returns the deadlocks and the incomplete searches, from each tenant's newest result.
     fn totals(&self) -> (usize, usize) {
         let from = self.last().map_or(Bound::Unbounded, Bound::Excluded);
         let older = (self.previous).range::<IdentityId, _>((from, Bound::Unbounded));

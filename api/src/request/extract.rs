@@ -105,7 +105,7 @@ fn key_in_query(head: &Parts) -> Result<Key, Problem> {
 
 /// The caller of a lock or session administration route, or of an event stream.
 pub(crate) enum Principal {
-    /// A client with an API key, which can access only the locks of its own identity.
+    /// A client with an API key, which can access only the locks of its own tenant.
     Key(Box<Admitted>),
     /// An operator, identified by the name of the admin token.
     Operator(Arc<str>),
@@ -139,7 +139,7 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
     }
 }
 
-/// The identity (lock namespace) in a path like `/admin/locks/{identity}`.
+/// The tenant (lock namespace) in a path like `/admin/locks/{identity}`.
 pub(crate) struct IdentityPath(pub(crate) IdentityId);
 
 impl<S: Sync> FromRequestParts<S> for IdentityPath {

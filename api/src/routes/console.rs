@@ -36,7 +36,7 @@ struct Visitor {
     /// The name of the admin token, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     operator: Option<Arc<str>>,
-    /// The identity (lock namespace) of the API key, if the user logged in with one.
+    /// The tenant (lock namespace) of the API key, if the user logged in with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<String>,
     /// The prefix of the API key, if it has one.

@@ -64,7 +64,7 @@ struct Feed<B> {
     browser: Option<Browser>,
     query: EventsQuery,
     format: Format,
-    /// The identity that is charged for the time spent on reading this stream's events. `None` if
+    /// The tenant that is charged for the time spent on reading this stream's events. `None` if
     /// the client is an operator.
     identity: Option<IdentityId>,
     snapshot: Option<Snapshot>,
@@ -95,7 +95,7 @@ impl AsRef<[u8]> for PollResponse {
 
 /// Watch locks
 ///
-/// Streams the lock events of this identity in order: one JSON object per line, or server-sent
+/// Streams the lock events of this tenant in order: one JSON object per line, or server-sent
 /// events with `Accept: text/event-stream`. An idle stream sends a `progress` event every 15 s.
 /// After a disconnect, resume on any node by passing the last `cursor` as `after` or as
 /// `Last-Event-ID`. A node keeps the newest 65,536 events (at most 32 MiB), and serves up to 1,024
@@ -122,9 +122,9 @@ pub(crate) async fn watch<B: Backend>(
     answer(state, who, query, &headers).await
 }
 
-/// Watch the locks of every identity
+/// Watch the locks of every tenant
 ///
-/// Works like `/v1/events`, but requires the admin token. Each event includes its identity.
+/// Works like `/v1/events`, but requires the admin token. Each event includes its tenant.
 /// `snapshot` is not allowed.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/events", operation_id = "watchLocksAsOperator",

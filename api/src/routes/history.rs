@@ -28,7 +28,7 @@ use crate::routes::read::check_terms;
 ///
 /// Each node keeps the history of the whole cluster in memory, back to the node's start at most.
 /// `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
-/// lock, 16 MiB per identity and 32 MiB in total. Metadata, extends, and acquires that were refused
+/// lock, 16 MiB per tenant and 32 MiB in total. Metadata, extends, and acquires that were refused
 /// without a wait are not recorded.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/history", operation_id = "getHistory", tag = "reads",
@@ -49,7 +49,7 @@ pub(crate) async fn own<B: Backend>(
     answer(&state, Some(caller.id), &caller.identity, query).await
 }
 
-/// Read the recent grants and waits of any identity
+/// Read the recent grants and waits of any tenant
 ///
 /// Returns the same response as `/v1/history`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(

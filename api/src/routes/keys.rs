@@ -101,7 +101,7 @@ pub(crate) async fn list<B: Backend>(
 /// Delete an API key
 ///
 /// A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
-/// stay held until their leases expire, and any other API key of the identity can release them.
+/// stay held until their leases expire, and any other API key of the tenant can release them.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/api-key", operation_id = "deleteApiKey", tag = "keys",
     request_body(content = ref("#/components/schemas/DeleteApiKeyRequest")),

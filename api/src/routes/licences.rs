@@ -152,7 +152,7 @@ pub(super) async fn find<B: Backend>(
 
 /// Update a licence
 ///
-/// Changes only the fields in the body. The keys, the identity and the usage are unchanged. A new
+/// Changes only the fields in the body. The keys, the tenant and the usage are unchanged. A new
 /// limit applies to the current period. A later expiry date reactivates an expired licence, but not
 /// the acquires that failed when it expired. A revoked licence cannot be updated.
 #[cfg_attr(test, utoipa::path(

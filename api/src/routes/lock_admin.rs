@@ -59,7 +59,7 @@ impl Principal {
     }
 }
 
-/// List the held locks of any identity, or read one lock
+/// List the held locks of any tenant, or read one lock
 ///
 /// Returns the same response as `/v1/locks`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(

@@ -23,13 +23,13 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// The empty prefix, which matches every lock key. A session can hold any lock of its identity, so
+/// The empty prefix, which matches every lock key. A session can hold any lock of its tenant, so
 /// an API key needs access to all lock keys to list or close the sessions of other clients.
 const ALL_LOCKS: &str = "";
 
 /// List the open sessions
 ///
-/// Returns the sessions of this identity, oldest first, without their secret ids. Requires an API
+/// Returns the sessions of this tenant, oldest first, without their secret ids. Requires an API
 /// key with the `read` permission and without a prefix.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/sessions", operation_id = "listSessions", tag = "sessions",
@@ -61,9 +61,9 @@ pub(crate) async fn list<B: Backend>(
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
-/// List the open sessions of every identity
+/// List the open sessions of every tenant
 ///
-/// Works like `/v1/sessions`, but requires the admin token. Each session includes its identity.
+/// Works like `/v1/sessions`, but requires the admin token. Each session includes its tenant.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/sessions", operation_id = "listSessionsAsOperator",
     params(param::IdentityFilter, param::Page, param::Consistency),

@@ -37,7 +37,7 @@ async fn a_new_licence_key_is_shown_once() {
     assert!(key.starts_with("evl_"));
     assert_eq!(SecretKind::LicenceKey.fault(key), None);
 
-    // The defaults: a new identity, no limit, monthly periods, no expiry.
+    // The defaults: a new tenant, no limit, monthly periods, no expiry.
     let issued = server
         .admin("POST", "/admin/licences", Some(r#"{"name":"b"}"#))
         .await;

@@ -17,7 +17,7 @@ use crate::support::fixtures::TESTS;
 use crate::support::script::API_KEY;
 use crate::support::server::{Server, read_to_close, short, within};
 
-/// Appends an event of `tests`, the identity of [`API_KEY`].
+/// Appends an event of `tests`, the tenant of [`API_KEY`].
 fn happens(fake: &Fake, log_index: u64, key: &str, change: LockChange) {
     happens_to(fake, log_index, "tests", key, change);
 }

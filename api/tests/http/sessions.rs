@@ -164,7 +164,7 @@ async fn sessions_are_listed_without_their_ids() {
         [&others[0], &others[1], &own].map(|one| one["name"].clone())
     );
 
-    // A cursor does not lead into another identity.
+    // A cursor does not lead into another tenant.
     let page = server.get("/v1/sessions?cursor=acme.0").await.json();
     assert_eq!(page["sessions"].as_array().unwrap().len(), 1);
     for query in ["identity=acme", "cursor=7", "limit=0"] {

@@ -11,11 +11,11 @@ use crate::response::Response;
 
 /// Identifies a lock in administrative calls.
 ///
-/// An API key can access only the locks of its own identity. An [admin client](Client::admin) can
-/// access all identities, and must specify one.
+/// An API key can access only the locks of its own tenant. An [admin client](Client::admin) can
+/// access all tenants, and must specify one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockOf<'a> {
-    /// The identity (lock namespace) of the lock. `None` selects the API key's own identity.
+    /// The tenant (lock namespace) of the lock. `None` selects the API key's own tenant.
     pub identity: Option<&'a str>,
     /// The lock key.
     pub key: &'a str,
@@ -74,7 +74,7 @@ impl Client {
         self.read("/v1/deadlocks".to_owned()).await
     }
 
-    /// Returns the deadlocks of `identity`, or a page of the deadlocks of all identities. `cursor`
+    /// Returns the deadlocks of `identity`, or a page of the deadlocks of all tenants. `cursor`
     /// comes from the previous page. Fails unless this is an [admin client](Client::admin).
     pub async fn all_deadlocks(
         &self,

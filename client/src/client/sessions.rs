@@ -12,11 +12,11 @@ use crate::response::Response;
 /// Selects the sessions to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionsOf<'a> {
-    /// The sessions of the API key's own identity.
+    /// The sessions of the API key's own tenant.
     OwnIdentity,
-    /// The sessions of this identity. Requires [`Client::admin`].
+    /// The sessions of this tenant. Requires [`Client::admin`].
     Identity(&'a str),
-    /// The sessions of all identities. Requires [`Client::admin`].
+    /// The sessions of all tenants. Requires [`Client::admin`].
     AllIdentities,
 }
 
@@ -42,7 +42,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LimitReached`] if the identity has too many sessions.
+    /// [`Code::LimitReached`] if the tenant has too many sessions.
     pub async fn open_session(
         &self,
         ttl: Duration,

@@ -1,4 +1,4 @@
-// The live store: the locks of one identity, their recent activity, deadlocks and the cluster.
+// The live store: the locks of one tenant, their recent activity, deadlocks and the cluster.
 
 import { useEffect, useState } from '../ui/html.js';
 import { ACTIVITY_MS, Activity } from './activity.js';
@@ -25,7 +25,7 @@ class Live {
   /** @type {Failure | undefined} */
   error;
   isLoaded = false;
-  /** True if the identity has more locks than the browser tracks. */
+  /** True if the tenant has more locks than the browser tracks. */
   isPartial = false;
   /** @type {Map<string, LiveLock>} */
   locks = new Map();
@@ -76,7 +76,7 @@ class Live {
     return this.visitor.operator ? '/admin' : '/v1';
   }
 
-  /** Returns the API path of a collection of the identity, such as `locks`. @param {string} name */
+  /** Returns the API path of a collection of the tenant, such as `locks`. @param {string} name */
   path = (name) => {
     if (!this.visitor.operator) return `/v1/${name}`;
     return `/admin/${name}${name === 'deadlocks' ? '?identity=' : '/'}${encodeURIComponent(this.identity)}`;

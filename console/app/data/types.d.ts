@@ -14,7 +14,7 @@ export interface Visitor {
 
 export interface ViewProps {
   visitor: Visitor;
-  /** The identity of the API key, or the identity that the operator chose. */
+  /** The tenant of the API key, or the tenant that the operator chose. */
   identity: string;
   params: URLSearchParams;
 }

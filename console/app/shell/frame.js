@@ -39,7 +39,7 @@ const VIEWS = new Map([
 const NotFound = () =>
   html`<${Page} title="Page not found"><${Empty} title="The console has no such page"><a href=${href('')}>Go to the overview</a><//><//>`;
 
-/** Returns the identities that an operator can choose. @param {Visitor} visitor @param {string} view */
+/** Returns the tenants that an operator can choose. @param {Visitor} visitor @param {string} view */
 function useIdentities(visitor, view) {
   const [identities, setIdentities] = useState(/** @type {string[] | undefined} */ (undefined));
   useEffect(() => {
@@ -86,7 +86,7 @@ export function Frame({ visitor, onLogOut }) {
   const identities = useIdentities(visitor, view);
   route.identity = visitor.operator ? params.get('identity') || route.identity || (identities && (identities[0] ?? 'default')) || '' : '';
   const identity = visitor.identity ?? route.identity;
-  // The store starts before the view renders, so that the view reads the right identity.
+  // The store starts before the view renders, so that the view reads the right tenant.
   useMemo(() => identity && live.start(visitor, identity), [visitor, identity]);
   useEffect(() => () => live.stop(), []);
 

@@ -1,4 +1,4 @@
-// The audit log: the administrative changes in all identities.
+// The audit log: the administrative changes in all tenants.
 
 /** @import { Schemas, ViewProps } from '../data/types.js' */
 /** @import { Column } from '../ui/table.js' */

@@ -1,4 +1,4 @@
-// The recent and the live events of an identity.
+// The recent and the live events of a tenant.
 
 /** @import { ViewProps } from '../data/types.js' */
 /** @import { Column } from '../ui/table.js' */

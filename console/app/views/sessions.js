@@ -1,4 +1,4 @@
-// The open sessions of an identity.
+// The open sessions of a tenant.
 
 /** @import { Schemas, ViewProps } from '../data/types.js' */
 /** @import { Column } from '../ui/table.js' */

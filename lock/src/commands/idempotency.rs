@@ -26,7 +26,7 @@ pub(super) fn authorize(
     Ok(caller)
 }
 
-/// Returns `true` if the caller's identity has all the deduplication records that its quotas allow.
+/// Returns `true` if the caller's tenant has all the deduplication records that its quotas allow.
 /// The limit is doubled for the extend of a holder or waiter, and tripled for its release, so that
 /// requests of clients that hold nothing cannot cost a client its lock.
 fn is_capped(

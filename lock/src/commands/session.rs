@@ -77,7 +77,7 @@ pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Resu
         let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
         let caller = accounts.caller(key, Permission::Force, None, wall_ms)?;
         if caller.prefix.is_some() {
-            // The session may hold any lock of the identity.
+            // The session may hold any lock of the tenant.
             return Err(Refusal::Forbidden(Missing::Prefix));
         }
         identity = caller.identity;

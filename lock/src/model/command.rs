@@ -107,7 +107,7 @@ pub enum Action {
     AddApiKey {
         /// The hash of the API key.
         hash: KeyHash,
-        /// The tenant identity (lock namespace) that the API key can access.
+        /// The tenant (lock namespace) that the API key can access.
         identity: IdentityId,
     },
     /// Creates a licence.
@@ -372,7 +372,7 @@ pub struct SetLimit {
 pub struct CreateLicence {
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
+    /// The tenant (lock namespace) of the licence's API keys. Licences may share one.
     pub identity: IdentityId,
     /// The hash of the licence key.
     pub key: KeyHash,

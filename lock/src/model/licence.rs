@@ -159,7 +159,7 @@ pub(crate) struct DeletedKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Licence {
     pub(crate) name: LicenceName,
-    /// The tenant identity (lock namespace) of the licence's API keys. Licences may share one.
+    /// The tenant (lock namespace) of the licence's API keys. Licences may share one.
     pub(crate) identity: IdentityId,
     /// The hash of the licence key, or `None` for a built-in licence, which has no licence key. API
     /// keys that are set in the node configuration belong to a built-in licence.
@@ -241,7 +241,7 @@ pub struct LicenceView {
     pub id: LicenceId,
     /// The licence's display name. Need not be unique.
     pub name: LicenceName,
-    /// The tenant identity (lock namespace) that the licence's API keys can access.
+    /// The tenant (lock namespace) that the licence's API keys can access.
     pub identity: IdentityId,
     /// The quota in acquire attempts per period; `None` is unlimited.
     pub limit: Option<u64>,
@@ -285,7 +285,7 @@ pub struct FoundKey {
     pub id: KeyId,
     /// The licence that the API key belongs to.
     pub licence: LicenceId,
-    /// The tenant identity (lock namespace) that the API key can access.
+    /// The tenant (lock namespace) that the API key can access.
     pub identity: IdentityId,
     /// The status of the API key's licence.
     pub status: LicenceStatus,

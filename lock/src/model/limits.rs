@@ -1,6 +1,6 @@
 //! The limits of the lock table. They apply to the whole cluster.
 
-/// Maximum bytes in the id of a tenant identity.
+/// Maximum bytes in the id of a tenant.
 pub const IDENTITY_BYTES_MAX: usize = 64;
 /// Maximum bytes in a lock key.
 pub const KEY_BYTES_MAX: usize = 512;
@@ -30,7 +30,7 @@ pub const IDEMPOTENCY_MS: u64 = 60_000;
 pub const IDEMPOTENCY_KEYS_MAX: usize = 1_048_576;
 /// Maximum clients that use sequence numbers, in total.
 pub const CLIENTS_MAX: usize = 4_194_304;
-/// Maximum clients that use sequence numbers, per identity.
+/// Maximum clients that use sequence numbers, per tenant.
 pub const CLIENTS_PER_IDENTITY_MAX: usize = 1_048_576;
 /// Retention of a client's record after its last operation, in ms.
 pub const CLIENT_SILENCE_MS: u64 = 60_000;
@@ -46,10 +46,10 @@ pub const CLIENT_OPERATIONS_MAX: usize = 1_024;
 pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum operations stored for deduplication, summed over all clients that use sequence numbers.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
-/// Deduplication records (idempotency keys, clients and their operations) that an identity may have
+/// Deduplication records (idempotency keys, clients and their operations) that a tenant may have
 /// whatever its quota, from cluster version 3.
 pub const REQUEST_RECORDS_MIN: u64 = 8_192;
-/// Further deduplication records for each attempt in an identity's quotas: enough for an acquire
+/// Further deduplication records for each attempt in a tenant's quotas: enough for an acquire
 /// and a release, each by a new client.
 pub const REQUEST_RECORDS_PER_ATTEMPT: u64 = 4;
 /// The log counts as idle if its entries are more than this many ms apart. Idle time does not count
@@ -59,7 +59,7 @@ pub const LOG_GAP_MS: u64 = 3_000;
 pub const OPEN_OPERATIONS_MAX: u64 = 65_536;
 /// Maximum waiters in the queue of one lock.
 pub const WAITERS_PER_RESOURCE_MAX: usize = 10_000;
-/// Maximum waiters per tenant identity, across all its locks.
+/// Maximum waiters per tenant, across all its locks.
 pub const WAITERS_PER_IDENTITY_MAX: usize = 131_072;
 /// Maximum waiters in total. A multi-key waiter counts once for each key.
 pub const WAITERS_MAX: usize = 262_144;
@@ -85,7 +85,7 @@ pub const SMALL_TENANT_DIVISOR: usize = 16_384;
 pub const SESSION_MS_MIN: u64 = 1_000;
 /// Maximum sessions in total.
 pub const SESSIONS_MAX: usize = 131_072;
-/// Maximum sessions per tenant identity.
+/// Maximum sessions per tenant.
 pub const SESSIONS_PER_IDENTITY_MAX: usize = 16_384;
 /// Maximum bytes in the owners and metadata of all sessions.
 pub const SESSION_TEXT_BYTES_MAX: usize = 32 << 20;
@@ -98,7 +98,7 @@ pub const PERMITS_MAX: u32 = 1_000_000;
 pub const PINNED_LIMIT_MS: u64 = 86_400_000;
 /// Maximum semaphore limit overrides (set by an administrative request) in total.
 pub const PINNED_LIMITS_MAX: usize = 131_072;
-/// Maximum semaphore limit overrides (set by an administrative request) per tenant identity.
+/// Maximum semaphore limit overrides (set by an administrative request) per tenant.
 pub const PINNED_LIMITS_PER_IDENTITY_MAX: usize = 16_384;
 /// Maximum holders of a shared lock or semaphore. Further requests wait even if permits are free.
 /// This bounds the work when all holders expire at once.
@@ -111,7 +111,7 @@ pub const MAX_HOLD_LEASES: u64 = 10;
 /// Minimum for the limit on how long a reader may hold a shared lock while a writer waits, in ms.
 /// Applies if [`MAX_HOLD_LEASES`] would give a shorter limit.
 pub const MAX_HOLD_MS_MIN: u64 = 60_000;
-/// Maximum locks held per tenant identity.
+/// Maximum locks held per tenant.
 pub const LOCKS_PER_IDENTITY_MAX: usize = 2_097_152;
 /// Maximum locks held in total. The memory of a node is sized for this.
 pub const LOCKS_MAX: usize = 4_194_304;
@@ -152,7 +152,7 @@ pub const METADATA_BYTES_MAX: usize = 1_024;
 pub const DESCRIPTION_OVERHEAD_BYTES: usize = 128;
 /// Maximum bytes in the owner labels and metadata of all holders and waiters: 256 MiB.
 pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
-/// Maximum bytes in the owner labels and metadata of one tenant identity: 64 MiB.
+/// Maximum bytes in the owner labels and metadata of one tenant: 64 MiB.
 pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
 /// Maximum bytes in the reason of a forced release.
 pub const REASON_BYTES_MAX: usize = 256;
@@ -164,7 +164,7 @@ pub const FORCED_RELEASES_MAX: usize = 16_384;
 pub const FORCED_RELEASES_PER_IDENTITY_MAX: usize = 4_096;
 /// Maximum forced-release records per lock.
 pub const FORCED_RELEASES_PER_LOCK_MAX: usize = 16;
-/// Maximum logouts from the console that are stored for one identity, or for all operators.
+/// Maximum logouts from the console that are stored for one tenant, or for all operators.
 pub const LOGOUTS_PER_GROUP_MAX: usize = 32;
 /// A login that expires this much later than a current one comes from a wrong clock, in ms (24 h).
 pub const LOGOUT_HORIZON_MS: u64 = 86_400_000;

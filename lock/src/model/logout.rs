@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::collections::{HashKey, ShardKey};
 use crate::limits::{LOGOUT_HORIZON_MS, LOGOUTS_PER_GROUP_MAX};
 
-/// The logins that share a list of logouts: a hash of a tenant's identity, or zeros for operators.
+/// The logins that share a list of logouts: a hash of a tenant's id, or zeros for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LoginGroup(pub [u8; 8]);
 

@@ -1,4 +1,4 @@
-//! Validated names that clients and operators choose: identities, keys and holders.
+//! Validated names that clients and operators choose: tenants, keys and holders.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -22,7 +22,7 @@ use error::visible_ascii;
 pub(crate) use holder::text_digest;
 pub use holder::{Holder, HolderText};
 
-// `ArcStr` is half the size of `Arc<str>`, and each lease refers to its identity and its key twice.
+// `ArcStr` is half the size of `Arc<str>`, and each lease refers to its tenant and its key twice.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $error:ident, $allowed:expr) => {
         $(#[$doc])*
@@ -92,7 +92,7 @@ name!(
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 );
 name!(
-    /// A lock name, unique per tenant identity: 1 to 512 bytes of UTF-8, no control characters.
+    /// A lock name, unique per tenant: 1 to 512 bytes of UTF-8, no control characters.
     Key,
     Key,
     |text| (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
@@ -161,13 +161,13 @@ impl FromStr for NodeName {
     }
 }
 
-/// The full name of a lock: its tenant identity and its key. Ordered by identity and then by key,
+/// The full name of a lock: its tenant and its key. Ordered by tenant and then by key,
 /// so that each tenant's locks are contiguous.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
-    /// The tenant identity (lock namespace) that owns the lock.
+    /// The tenant (lock namespace) that owns the lock.
     pub identity: IdentityId,
-    /// The lock's key within the identity.
+    /// The lock's key within the tenant.
     pub key: Key,
 }
 

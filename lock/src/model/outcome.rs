@@ -288,9 +288,9 @@ pub struct CurrentGrant {
 pub enum Limit {
     /// The lock has too many waiters: [`crate::limits::WAITERS_PER_RESOURCE_MAX`].
     WaitersPerResource,
-    /// The identity has too many waiters: [`crate::limits::WAITERS_PER_IDENTITY_MAX`].
+    /// The tenant has too many waiters: [`crate::limits::WAITERS_PER_IDENTITY_MAX`].
     WaitersPerIdentity,
-    /// The identity holds too many locks: [`crate::limits::LOCKS_PER_IDENTITY_MAX`].
+    /// The tenant holds too many locks: [`crate::limits::LOCKS_PER_IDENTITY_MAX`].
     LocksPerIdentity,
     /// The cluster holds too many locks: [`crate::limits::LOCKS_MAX`].
     Locks,
@@ -310,7 +310,7 @@ pub enum Limit {
     ApiKeysPerLicence,
     /// A waiter has too many idempotency keys: [`crate::limits::IDEMPOTENCY_KEYS_PER_WAITER_MAX`].
     IdempotencyKeysPerWaiter,
-    /// Too many clients use sequence numbers, in the cluster or in one identity:
+    /// Too many clients use sequence numbers, in the cluster or in one tenant:
     /// [`crate::limits::CLIENTS_MAX`] and [`crate::limits::CLIENTS_PER_IDENTITY_MAX`].
     Clients,
     /// A limit on the operations stored for deduplication was reached:
@@ -325,7 +325,7 @@ pub enum Limit {
     Sessions,
     /// The session holds or waits for too many locks: [`crate::limits::CLAIMS_PER_SESSION_MAX`].
     ClaimsPerSession,
-    /// The cluster or the identity has too many semaphore limit overrides:
+    /// The cluster or the tenant has too many semaphore limit overrides:
     /// [`crate::limits::PINNED_LIMITS_MAX`] and [`crate::limits::PINNED_LIMITS_PER_IDENTITY_MAX`].
     PinnedLimits,
     /// The tenant has used its share of the cluster's waiter limit, [`crate::limits::WAITERS_MAX`].
@@ -339,7 +339,7 @@ pub enum Limit {
     /// An API key that is restricted to a prefix has too many sessions. Such a key may open a
     /// session only while it has fewer sessions than its tenant has unused session slots.
     SessionsPerApiKey,
-    /// The deduplication records that an identity's quotas allow: see
+    /// The deduplication records that a tenant's quotas allow: see
     /// [`crate::limits::REQUEST_RECORDS_MIN`].
     RequestRecords,
 }

@@ -35,8 +35,8 @@ impl From<IdempotencyKey> for RequestName {
 /// The first 128 bits of the SHA-256 of an `Idempotency-Key`. The digest is stored instead of the
 /// key's text, so that records have a fixed size.
 ///
-/// The hash needs no secret. Records are scoped by identity, so a collision affects only the
-/// identity that caused it.
+/// The hash needs no secret. Records are scoped by tenant, so a collision affects only the
+/// tenant that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyDigest(pub [u8; 16]);
 
@@ -59,7 +59,7 @@ impl KeyDigest {
     }
 }
 
-/// The deduplication key of a request. Each tenant identity has its own key space.
+/// The deduplication key of a request. Each tenant has its own key space.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RequestId {
     Key(IdempotencyKey),
@@ -107,10 +107,10 @@ pub enum OperationKind {
     OpenSession,
 }
 
-/// An idempotency key, scoped by identity and operation.
+/// An idempotency key, scoped by tenant and operation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IdempotencyId {
-    /// The tenant identity that owns the API key.
+    /// The tenant that owns the API key.
     pub identity: IdentityId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
@@ -118,13 +118,13 @@ pub struct IdempotencyId {
     pub key: IdempotencyKey,
 }
 
-/// The digest of an idempotency key, scoped by identity and operation. Since cluster version 2.
+/// The digest of an idempotency key, scoped by tenant and operation. Since cluster version 2.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DigestId {
     /// The digest of the idempotency key. Declared first because fields are compared in order, and
     /// this field usually differs.
     pub digest: KeyDigest,
-    /// The tenant identity that owns the API key.
+    /// The tenant that owns the API key.
     pub identity: IdentityId,
     /// The operation that the key was sent with.
     pub operation: OperationKind,
@@ -173,13 +173,13 @@ impl ShardKey for DedupId {
     }
 }
 
-/// A client id, scoped by identity.
+/// A client id, scoped by tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClientKey {
     /// The client id. Declared first because fields are compared in order, and this field usually
     /// differs.
     pub client: ClientId,
-    /// The tenant identity that owns the API key.
+    /// The tenant that owns the API key.
     pub identity: IdentityId,
 }
 

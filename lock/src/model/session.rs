@@ -12,7 +12,7 @@ use crate::request::Idempotency;
 /// A request to open, keep alive or close a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionCommand {
-    /// The caller's API key, which must belong to the same tenant identity as the session.
+    /// The caller's API key, which must belong to the same tenant as the session.
     pub caller: KeyId,
     /// The id of the session.
     pub id: SessionId,

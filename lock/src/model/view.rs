@@ -137,7 +137,7 @@ impl LockView {
     }
 }
 
-/// One page of an identity's locks, in byte order of their keys.
+/// One page of a tenant's locks, in byte order of their keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocksPage {
     /// The items, up to the requested page size.
@@ -167,12 +167,12 @@ pub struct SessionView {
     pub description: Description,
 }
 
-/// One page of sessions, ordered by identity and number.
+/// One page of sessions, ordered by tenant and number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionsPage {
     /// The sessions: up to the requested number, or about 1 MiB.
     pub sessions: Vec<SessionView>,
-    /// The identity and number after which the next page starts; `None` at the end.
+    /// The tenant and number after which the next page starts; `None` at the end.
     pub next_after: Option<(IdentityId, u64)>,
 }
 

@@ -158,7 +158,7 @@ impl Accounts {
         Some(&licence.identity)
     }
 
-    /// Returns the number of deduplication records that the quotas of an identity allow.
+    /// Returns the number of deduplication records that the quotas of a tenant allow.
     pub(crate) fn request_records_max(&self, identity: &IdentityId) -> u128 {
         let attempts = self.index.allowances.get(identity).copied().unwrap_or(0);
         u128::from(REQUEST_RECORDS_MIN) + attempts * u128::from(REQUEST_RECORDS_PER_ATTEMPT)

@@ -30,7 +30,7 @@ impl Requests {
         }
     }
 
-    /// Returns the number of an identity's idempotency keys, clients, and operations of clients.
+    /// Returns the number of a tenant's idempotency keys, clients, and operations of clients.
     pub(crate) fn count_of(&self, identity: &IdentityId) -> usize {
         self.keys.count_of(identity) + self.clients.count_of(identity)
     }

@@ -108,7 +108,7 @@ impl Sessions {
         self.index.ends.is_empty()
     }
 
-    /// Returns a session of this identity that has neither expired nor been closed.
+    /// Returns a session of this tenant that has neither expired nor been closed.
     pub(crate) fn live(
         &self,
         id: SessionId,
@@ -135,7 +135,7 @@ impl Sessions {
         self.index.by_number.get(&(identity, number)).copied()
     }
 
-    /// Returns the sessions that follow the cursor `after`, ordered by identity and session number.
+    /// Returns the sessions that follow the cursor `after`, ordered by tenant and session number.
     /// Each comes with its count of grants and waits.
     pub(crate) fn after(
         &self,
@@ -183,7 +183,7 @@ impl Sessions {
         self.changed.insert(id);
     }
 
-    /// Modifies a session. `change` must not alter its identity, number, API key or description.
+    /// Modifies a session. `change` must not alter its tenant, number, API key or description.
     pub(crate) fn change(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
         if let Some(session) = self.records.get_mut(&id) {
             self.index.unschedule(id, session);

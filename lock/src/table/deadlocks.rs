@@ -43,7 +43,7 @@ impl LockTable {
         }
     }
 
-    /// Returns the deadlocks among an identity's locks whose keys start with `prefix`. Can take
+    /// Returns the deadlocks among a tenant's locks whose keys start with `prefix`. Can take
     /// milliseconds in a large table.
     pub fn deadlocks(&self, identity: &IdentityId, prefix: &str) -> Deadlocks {
         let reader = Reader::new(&self.state, identity, prefix, SEARCH_STEPS_MAX);
@@ -55,7 +55,7 @@ impl LockTable {
         }
     }
 
-    /// Returns the first identity after `after` that may have a deadlock: one of its sessions
+    /// Returns the first tenant after `after` that may have a deadlock: one of its sessions
     /// waits, holds permits, or holds a lock that has a waiter.
     pub fn next_identity_with_waits(&self, after: Option<&IdentityId>) -> Option<IdentityId> {
         self.state.sessions.index.urgent.next_group(after).cloned()

@@ -10,7 +10,7 @@ use crate::view::{PAGE_BYTES, SessionReport, SessionView, SessionsPage, shown_by
 const EXAMINED_MAX: usize = 4_096;
 
 impl LockTable {
-    /// Returns a page of the open sessions of `identity`, or of all identities if `identity` is
+    /// Returns a page of the open sessions of `identity`, or of all tenants if `identity` is
     /// `None`. The page starts after the cursor `after`, and is limited to `limit` sessions (0
     /// counts as 1) and about 1 MiB. A short or empty page does not mean that the listing is
     /// complete.

@@ -441,7 +441,7 @@ impl Frozen {
     }
 }
 
-/// An interner, so that the records of one identity share one allocation of its name.
+/// An interner, so that the records of one tenant share one allocation of its name.
 #[derive(Default)]
 struct Identities(BTreeSet<IdentityId>);
 

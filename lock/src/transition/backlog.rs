@@ -29,7 +29,7 @@ enum Work {
 
 impl State {
     /// Returns the next overdue grant or expiry that a client is waiting for. Searches only
-    /// `identity`, or all identities if it is `None`.
+    /// `identity`, or all tenants if it is `None`.
     #[inline]
     fn urgent(&self, identity: Option<&IdentityId>) -> Option<Due> {
         let index = &self.locks.index;
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns the earliest overdue expiry that no client is waiting for, given that nothing is
-    /// urgent. Searches only `identity`, or all identities if it is `None`.
+    /// urgent. Searches only `identity`, or all tenants if it is `None`.
     #[inline]
     fn routine(&self, identity: Option<&IdentityId>) -> Option<Work> {
         let index = &self.locks.index;
@@ -99,7 +99,7 @@ impl State {
         identities
     }
 
-    /// Returns `true` if the routine backlog consists of the leases of a single identity.
+    /// Returns `true` if the routine backlog consists of the leases of a single tenant.
     #[inline]
     fn has_one_backlog(&self) -> bool {
         let index = &self.locks.index;
@@ -210,7 +210,7 @@ impl Transition<'_> {
         }
         if state.urgent(None).is_none() {
             let first = state.routine(None)?;
-            // A round of one identity has the same result, at a higher cost.
+            // A round of one tenant has the same result, at a higher cost.
             if round.0.is_empty() && state.has_one_backlog() {
                 return Some(first);
             }

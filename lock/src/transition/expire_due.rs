@@ -15,7 +15,7 @@ use crate::state::accounts::revocations::Revocation;
 const MERGED_KEYS_MIN: usize = 1_024;
 
 impl State {
-    /// Resolves a lock key within the API key's identity; `None` if the API key is unknown.
+    /// Resolves a lock key within the API key's tenant; `None` if the API key is unknown.
     pub(crate) fn resource(&self, caller: KeyId, key: &Key) -> Option<Resource> {
         Some(Resource {
             identity: self.accounts.identity_of(caller)?.clone(),

@@ -48,7 +48,7 @@ pub(crate) fn operation(node: u64, sequence: u64) -> Operation {
 }
 
 impl Log {
-    /// Creates a table with API key 1 of the identity `acme`.
+    /// Creates a table with API key 1 of the tenant `acme`.
     pub(crate) fn new() -> Self {
         let mut log = Self::default();
         assert_eq!(log.own("add-key 0 acme").0, Outcome::Done);

@@ -42,7 +42,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// A table with two API keys: 1 for the identity `acme`, and 2 for `beta`.
+    /// A table with two API keys: 1 for the tenant `acme`, and 2 for `beta`.
     pub(crate) fn new() -> Self {
         let mut script = Self {
             table: LockTable::new(),
@@ -365,7 +365,7 @@ fn listing_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     ))
 }
 
-/// Lists the sessions of `identity=`, or of all identities.
+/// Lists the sessions of `identity=`, or of all tenants.
 fn sessions_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     let own = line.resource(0)?.identity;
     let identity = line.options.get("identity").map(|_| &own);

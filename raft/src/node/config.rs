@@ -51,7 +51,7 @@ pub struct NodeConfig {
     pub peer_security: Arc<dyn Wrap>,
     /// The prefix of displayed lock names. Used only at bootstrap.
     pub global_prefix: String,
-    /// The hash of an initial API key to create, and the identity (lock namespace) that owns it.
+    /// The hash of an initial API key to create, and the tenant (lock namespace) that owns it.
     pub bootstrap_key: Option<(KeyHash, IdentityId)>,
     /// Log compaction thresholds.
     pub log_kept: LogKept,
@@ -104,7 +104,7 @@ pub struct Timing {
     ///
     /// Must exceed both `silence` and openraft's `quorum_loss_probe_interval`.
     pub dead: Duration,
-    /// Multiplier (at least 1) for the limits on the operations that one identity may have in
+    /// Multiplier (at least 1) for the limits on the operations that one tenant may have in
     /// progress on a node. If commits are slow, higher limits are needed to reach the same
     /// throughput.
     pub write_limit_scale: usize,

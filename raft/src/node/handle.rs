@@ -173,7 +173,7 @@ impl Node {
     }
 
     /// Runs a list request on a background thread. List requests run one at a time, in round-robin
-    /// order of their identities (tenants).
+    /// order of their tenants.
     async fn run_listing<T: Send + 'static>(
         &self,
         identity: &IdentityId,

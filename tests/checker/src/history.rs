@@ -307,7 +307,7 @@ pub struct Record {
     /// The id of the node that received the request.
     pub node: u64,
     /// The lock key, or the prefix of a listing. Written `identity:key` unless the lock belongs to
-    /// the identity of the cluster's first API key.
+    /// the tenant of the cluster's first API key.
     pub key: String,
     /// The acquisition's uuid; empty if the server generated it and the client never received it.
     pub uuid: String,

@@ -88,7 +88,7 @@ pub struct RosterRecord {
 /// A session: its locks are held for as long as its client sends keep-alives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRecord {
-    /// The identity whose locks the session can hold.
+    /// The tenant whose locks the session can hold.
     pub identity: IdentityId,
     /// The public number, taken from the counter of queue tickets.
     pub number: u64,
@@ -180,7 +180,7 @@ pub struct ApiKeyRecord {
 pub struct LicenceRecord {
     /// The name given by the operator.
     pub name: LicenceName,
-    /// The identity whose locks its API keys can use.
+    /// The tenant whose locks its API keys can use.
     pub identity: IdentityId,
     /// The hash of the licence key; `None` for the built-in licence of configured API keys.
     pub key: Option<KeyHash>,

@@ -149,7 +149,7 @@ pub struct Model {
     /// Future expiry dates of licences that were not revoked.
     dates: BTreeSet<(u64, LicenceId)>,
     leases_of: BTreeMap<IdentityId, usize>,
-    /// Number of waiters for a shared grant, by identity.
+    /// Number of waiters for a shared grant, by tenant.
     sharing_of: BTreeMap<IdentityId, usize>,
     waiters_of: BTreeMap<IdentityId, usize>,
     members: BTreeMap<NodeId, Member>,

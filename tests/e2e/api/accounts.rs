@@ -1,4 +1,4 @@
-//! Changes to licences and API keys apply on every node immediately, two identities never share a
+//! Changes to licences and API keys apply on every node immediately, two tenants never share a
 //! lock, and no key is written to disk or to a log.
 
 use std::fs;
@@ -206,7 +206,7 @@ fn no_key_makes_two_identities_share_a_lock() {
             assert_eq!(answer.json()["config"]["key"], key, "unchanged");
         }
     }
-    // Every identity holds every lock, so no two of them are the same.
+    // Every tenant holds every lock, so no two of them are the same.
     for (identity, client) in &keys {
         let held = client.get("/v1/locks?limit=1000").json();
         let held: Vec<&str> = held["locks"]

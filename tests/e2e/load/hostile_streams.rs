@@ -1,6 +1,6 @@
 //! The most expensive event streams that the limits allow must not delay other tenants.
 //!
-//! A debug build has few streams and a generous bound. The full size has 4 identities with 256
+//! A debug build has few streams and a generous bound. The full size has 4 tenants with 256
 //! streams each on every node, and a bound of 100 ms. It needs a release build:
 //! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind hostile_streams:: --no-capture`.
 
@@ -28,10 +28,10 @@ struct Stream {
     has_response: bool,
 }
 
-/// The query of one stream of an identity, and the time after which it reconnects.
+/// The query of one stream of a tenant, and the time after which it reconnects.
 fn query(number: usize, cursor: &str) -> (String, Duration) {
     let query = match number % 8 {
-        // As many as an identity may have in progress.
+        // As many as a tenant may have in progress.
         0 if number < 128 => "snapshot=true".to_owned(),
         0 | 1 => format!("after={cursor}"),
         2 => format!("after={cursor}&types={}held", "error,".repeat(5_000)),
@@ -44,7 +44,7 @@ fn query(number: usize, cursor: &str) -> (String, Duration) {
     (query, Duration::from_millis(lifetime_ms as u64))
 }
 
-/// Keeps one identity's streams open at one node and reads them. Returns the number accepted.
+/// Keeps one tenant's streams open at one node and reads them. Returns the number accepted.
 fn watch(client: &Client, cursor: &Mutex<String>, end: Instant) -> usize {
     let open = |number| {
         let (query, lifetime) = query(number, &cursor.lock().unwrap());

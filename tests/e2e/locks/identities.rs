@@ -1,4 +1,4 @@
-//! Commands that find nothing, because the lock belongs to another identity or prefix.
+//! Commands that find nothing, because the lock belongs to another tenant or prefix.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn operator(cluster: &TestCluster, line: &str) -> Ended {
     with(cluster, token, line)
 }
 
-/// Creates the licence `lic_2`, named `ci.team`. Returns its identity, and an API key with `flags`.
+/// Creates the licence `lic_2`, named `ci.team`. Returns its tenant, and an API key with `flags`.
 fn team(cluster: &TestCluster, flags: &str) -> (String, String) {
     let licence = operator(cluster, "licences create --name ci.team --json").json();
     assert_eq!(licence["id"], "lic_2");
@@ -75,7 +75,7 @@ fn an_operator_who_searches_the_wrong_identity_is_led_to_the_right_one() {
     }
     search("lock list", "nobody").failed(USAGE, "no licence has the identity \"nobody\"");
 
-    // Without the admin token, no other identity can be searched.
+    // Without the admin token, no other tenant can be searched.
     assert_eq!(as_team("lock list --prefix other").stderr, "");
     // The locks of a revoked licence stay visible.
     assert!(operator(&cluster, "licences revoke lic_2").status.success());

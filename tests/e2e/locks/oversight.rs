@@ -100,7 +100,7 @@ fn break_asks_at_a_terminal_and_falls_back_to_the_admin_token() {
     // A flag chooses the credential.
     run(breaks(&["--yes", "--api-key", &cluster.api_key]), SOON).failed(REFUSED, "`force`");
 
-    // The lock of another identity is not mistaken for the lock of `default`.
+    // The lock of another tenant is not mistaken for the lock of `default`.
     let team = cluster.licence("team", &json!({ "identity": "team" }));
     let created = client.post("/api-key", &json!({ "licenceKey": team.key }));
     for words in [
@@ -147,7 +147,7 @@ fn evict_and_limit_fall_back_to_the_admin_token() {
     }
     assert_eq!(waiter.answer().text("code"), "evicted");
     assert_eq!(client.get("/v1/locks/pool").number("limit"), 3);
-    // Without a holder, nothing proves the identity.
+    // Without a holder, nothing proves the tenant.
     run(lock(&cluster, &["limit", "free", "3"]), SOON).failed(REFUSED, "--identity");
 }
 

@@ -115,7 +115,7 @@ impl Clients {
         let clients = self.clone();
         tokio::spawn(async move { batches::malformed::learn_responses(&clients).await });
         let rng = self.rng.named("options");
-        // These clients share an identity, so that they compete for the same locks.
+        // These clients share a tenant, so that they compete for the same locks.
         let tenant = tenants > 0 && rng.chance(400);
         for number in 1_000..1_000 + rng.pick(&[0, 2, 3, 3, 4]) {
             let clients = self.clone();

@@ -28,7 +28,7 @@ pub const PEER_PORT: u16 = 70;
 pub const API_KEY: &str = "evermind-simulation-key-0123456789abcdef";
 /// The token of the admin API.
 pub const ADMIN_TOKEN: &str = "evermind-simulation-admin-token-0123456789abcdef";
-/// The identity of the configured API key.
+/// The tenant of the configured API key.
 pub const IDENTITY: &str = "sim";
 
 /// The reason why a process exited on its own.

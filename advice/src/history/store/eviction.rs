@@ -3,10 +3,10 @@
 use super::{Open, Store};
 use crate::history::groups::tier;
 
-/// Maximum memory of the records of all identities, in bytes. The index of locks does not shrink,
-/// and can add up to half as much. Each identity adds up to 4 KiB.
+/// Maximum memory of the records of all tenants, in bytes. The index of locks does not shrink,
+/// and can add up to half as much. Each tenant adds up to 4 KiB.
 pub const BYTES_MAX: usize = 32 << 20;
-/// Maximum memory of the records of one identity, in bytes.
+/// Maximum memory of the records of one tenant, in bytes.
 pub const BYTES_PER_IDENTITY_MAX: usize = 16 << 20;
 
 impl Store {

@@ -27,7 +27,7 @@ use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 
-/// The time after which a page of the operator starts no search of another identity.
+/// The time after which a page of the operator starts no search of another tenant.
 const PAGE_TIME: Duration = Duration::from_millis(500);
 
 /// Find out why a lock's waiters wait
@@ -71,7 +71,7 @@ pub(crate) async fn blockers<B: Backend>(
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
-/// Find out why the waiters of any identity's lock wait
+/// Find out why the waiters of any tenant's lock wait
 ///
 /// Works like `/v1/blockers`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
@@ -118,10 +118,10 @@ pub(crate) async fn list<B: Backend>(
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
-/// List the deadlocks of every identity
+/// List the deadlocks of every tenant
 ///
-/// Works like `/v1/deadlocks`, but requires the admin token. Each deadlock includes its identity.
-/// Identities are searched one after the other, so a page is not a snapshot.
+/// Works like `/v1/deadlocks`, but requires the admin token. Each deadlock includes its tenant.
+/// Tenants are searched one after the other, so a page is not a snapshot.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/deadlocks", operation_id = "listDeadlocksAsOperator",
     params(param::DeadlockFilter, param::Consistency),

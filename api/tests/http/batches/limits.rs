@@ -26,7 +26,7 @@ async fn results_of(app: &App, key: &str, operations: &[Value]) -> Vec<Value> {
     serde_json::from_slice(&body.collect().await.unwrap().to_bytes()).unwrap()
 }
 
-/// Sends as many copies of `operation` as one identity can have in the pool. They stay there until
+/// Sends as many copies of `operation` as one tenant can have in the pool. They stay there until
 /// the returned responses are dropped.
 async fn unread(app: &App, key: &str, operation: Value) -> Vec<impl Sized + use<>> {
     let operations = vec![operation; 256];

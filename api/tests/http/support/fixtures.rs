@@ -7,9 +7,9 @@ use evermind_lock::names::{Holder, IdentityId, Key, LicenceName, Metadata, Owner
 
 use super::fake::Fake;
 
-/// The API key of the identity `tests`, under the built-in licence `lic_1`.
+/// The API key of the tenant `tests`, under the built-in licence `lic_1`.
 pub(crate) const TESTS: KeyId = KeyId(1);
-/// The API key of the identity `acme`, under `lic_3`.
+/// The API key of the tenant `acme`, under `lic_3`.
 pub(crate) const ACME: KeyId = KeyId(2);
 
 impl Fake {

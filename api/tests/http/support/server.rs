@@ -58,7 +58,7 @@ impl Server {
         server
     }
 
-    /// Creates an API key of the identity `acme` with every permission. Returns its secret.
+    /// Creates an API key of the tenant `acme` with every permission. Returns its secret.
     pub(crate) async fn acme_key(&self, prefix: Option<&str>) -> String {
         let permissions = ["acquire", "read", "force"];
         let body =

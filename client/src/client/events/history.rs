@@ -11,8 +11,8 @@ use crate::response::Response;
 /// Selects the records that [`Client::history`] returns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HistoryQuery<'a> {
-    /// The identity (lock namespace) of the locks, for an [admin client](Client::admin). `None`
-    /// selects the API key's own identity.
+    /// The tenant (lock namespace) of the locks, for an [admin client](Client::admin). `None`
+    /// selects the API key's own tenant.
     pub identity: Option<&'a str>,
     /// Only the lock with this key.
     pub key: Option<&'a str>,

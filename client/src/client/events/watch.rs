@@ -19,7 +19,7 @@ pub struct Watch {
     /// Resume after the event with this [cursor](LockEvent::cursor). With `snapshot`, the holders
     /// are then listed only after a `lagged` event.
     pub after: Option<String>,
-    /// If true, watch the locks of all identities. Requires
+    /// If true, watch the locks of all tenants. Requires
     /// [`Client::admin`](crate::Client::admin), and cannot be combined with `snapshot`.
     pub is_operator: bool,
 }

@@ -57,7 +57,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::LimitReached`] if the identity has too many sessions.
+    /// [`Code::LimitReached`] if the tenant has too many sessions.
     pub async fn session(&self, ttl: Duration, owner: Option<&str>) -> Result<Session, Error> {
         let opened = self.open_session(ttl, owner).await?;
         Ok(self.keep_alive(opened, ttl, Role::Opener))

@@ -52,7 +52,7 @@ function replay(records) {
 }
 
 /**
- * Follows the events of an identity while the component is mounted.
+ * Follows the events of a tenant while the component is mounted.
  * @param {string | undefined} identity Set for an operator, whose stream has all identities.
  * @param {(entry: Entry) => boolean} matches The current filter.
  */

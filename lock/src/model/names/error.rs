@@ -9,7 +9,7 @@ use crate::limits::{
 /// An invalid name. The message states the allowed format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// An identity id is 1 to 64 of `A-Z a-z 0-9 _ -`.
+    /// A tenant id is 1 to 64 of `A-Z a-z 0-9 _ -`.
     #[error("an identity is 1 to {IDENTITY_BYTES_MAX} characters of A-Z, a-z, 0-9, '_' and '-'")]
     Identity,
     /// A key is 1 to 512 bytes of UTF-8 without control characters.

@@ -17,7 +17,7 @@ pub(super) struct Index {
     pub(super) built_in: BTreeMap<IdentityId, LicenceId>,
     /// The API keys of each licence, in ascending order.
     pub(super) keys_of: BTreeMap<LicenceId, Vec<KeyId>>,
-    /// The sum of [`Licence::allowance`] over the licences of each identity.
+    /// The sum of [`Licence::allowance`] over the licences of each tenant.
     pub(super) allowances: BTreeMap<IdentityId, u128>,
     /// Hashes of deleted API keys, so that the node configuration cannot add them again.
     pub(super) deleted: BTreeSet<KeyHash>,

@@ -62,7 +62,7 @@ impl Accounts {
     }
 
     fn add_licence(&mut self, licence: Licence, wall_ms: u64) -> Result<LicenceId, Refusal> {
-        // Built-in licences are exempt: there is at most one for each configured identity.
+        // Built-in licences are exempt: there is at most one for each configured tenant.
         if self.licences.len() >= LICENCES_MAX && licence.key.is_some() {
             return Err(Refusal::LimitReached(Limit::Licences));
         }

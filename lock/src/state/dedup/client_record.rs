@@ -176,7 +176,7 @@ impl ClientRecord {
         }
     }
 
-    /// Replaces copies of the tenant identity string with one shared allocation, to save memory.
+    /// Replaces copies of the tenant string with one shared allocation, to save memory.
     pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
         if self.waits() {
             Arc::make_mut(&mut self.operations).retain(|_, kept| {

@@ -113,7 +113,7 @@ impl Clients {
         &self.records
     }
 
-    /// Returns the number of an identity's clients plus their stored operations.
+    /// Returns the number of a tenant's clients plus their stored operations.
     pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
         self.index.clients.own(identity) + self.index.operations.own(identity)
     }

@@ -171,7 +171,7 @@ impl DedupRecord {
         }
     }
 
-    /// Replaces a copy of the tenant identity string with a shared allocation, to save memory.
+    /// Replaces a copy of the tenant string with a shared allocation, to save memory.
     pub(crate) fn share_identity(&mut self, identity: &IdentityId) {
         if let RequestState::Open { resource, .. } = &mut self.state
             && resource.identity == *identity

@@ -36,7 +36,7 @@ pub struct ForcedRelease {
 #[derive(Debug, Default)]
 pub(crate) struct ForcedReleases {
     records: Arc<BTreeMap<ClaimId, ForcedRelease>>,
-    /// An index of the forced releases by tenant identity, expiry and fencing token.
+    /// An index of the forced releases by tenant, expiry and fencing token.
     ends: FairQueue<IdentityId, (u64, ClaimId)>,
     /// An index of the forced releases of session-held locks, by session and fencing token.
     of_session: BTreeMap<(SessionId, u64), ClaimId>,

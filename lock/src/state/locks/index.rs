@@ -1,4 +1,4 @@
-//! Deadlines, grantable locks, and usage per identity. Derived from the locks.
+//! Deadlines, grantable locks, and usage per tenant. Derived from the locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The grants, waiters and bytes that each identity uses, and their limits.
+//! The grants, waiters and bytes that each tenant uses, and their limits.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ impl Usage {
     }
 }
 
-/// The usage of the whole table, and of each identity that has a grant or a waiter.
+/// The usage of the whole table, and of each tenant that has a grant or a waiter.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Usages {
     pub(super) of_identity: BTreeMap<IdentityId, Usage>,

@@ -1,4 +1,4 @@
-//! Reads the grants and waits of one identity and key prefix, within a budget.
+//! Reads the grants and waits of one tenant and key prefix, within a budget.
 
 use std::cell::Cell;
 

@@ -60,7 +60,7 @@ pub struct Blockers {
     pub is_complete: bool,
 }
 
-/// The deadlocks of one identity.
+/// The deadlocks of one tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deadlocks {
     /// One cycle of each deadlock, with at most [`DEADLOCK_EDGES_MAX`] edges in all. A cycle starts

@@ -35,11 +35,11 @@ impl Node {
         &self.inner.state.history
     }
 
-    /// Returns a page of an identity's locks whose keys start with `prefix` and sort after `after`,
+    /// Returns a page of a tenant's locks whose keys start with `prefix` and sort after `after`,
     /// from this node's table. Also returns the event position from which to watch for changes.
     ///
     /// # Errors
-    /// [`NodeError::TooManyListings`] if 16 listings of this identity are already waiting.
+    /// [`NodeError::TooManyListings`] if 16 listings of this tenant are already waiting.
     pub async fn lock_snapshot(
         &self,
         identity: &IdentityId,

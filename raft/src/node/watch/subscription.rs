@@ -20,7 +20,7 @@ const SEARCH_MAX: usize = 4_096;
 /// Selects the events that a subscription receives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Only locks of this identity; `None` for all identities.
+    /// Only locks of this tenant; `None` for all tenants.
     pub identity: Option<IdentityId>,
     /// Only locks whose keys start with this prefix.
     pub prefix: String,
@@ -61,7 +61,7 @@ pub enum EventsLost {
         /// The position after this node's newest event.
         newest: EventPosition,
     },
-    /// The node or the identity has reached its limit of event subscribers.
+    /// The node or the tenant has reached its limit of event subscribers.
     #[error("too many subscribers on this node")]
     TooMany,
 }
@@ -83,7 +83,7 @@ impl Subscription {
     ///
     /// # Errors
     /// [`EventsLost::Gone`] if those events were evicted; [`EventsLost::TooMany`] at the subscriber
-    /// limit (1,024 per node, 256 per identity, 64 for filters without an identity).
+    /// limit (1,024 per node, 256 per tenant, 64 for filters without a tenant).
     pub fn new(
         log: &Arc<LockEventLog>,
         filter: EventFilter,

@@ -40,7 +40,7 @@ describe("the console's page of a lock", () => {
     await rows(page, 'Holders', 'job-4711').waitFor();
     const ben = await tenant.queue(KEY, 'ben@build-8');
     const cat = await tenant.queue(KEY, 'cat@build-9');
-    // The URL names the lock and its identity.
+    // The URL names the lock and its tenant.
     await page.reload();
     await rows(page, 'Queue', 'ben@build-8').waitFor();
     await button(page, 'Evict cat@build-9').click();

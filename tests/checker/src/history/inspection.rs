@@ -11,7 +11,7 @@ pub enum Route {
     History,
     /// The holders that the waiters of one lock wait for.
     Blockers,
-    /// The deadlocks of an identity.
+    /// The deadlocks of a tenant.
     Deadlocks,
 }
 
@@ -20,7 +20,7 @@ pub enum Route {
 pub struct Inspection {
     /// The route that was read.
     pub route: Route,
-    /// The identity of the API key, or the identity that an operator named.
+    /// The tenant of the API key, or the tenant that an operator named.
     pub identity: String,
     /// The prefix of the API key; empty if it has none.
     pub scope: String,

@@ -9,7 +9,7 @@ use crate::history::clocks::ClockBound;
 use crate::history::{Moment, Op, Record, Reply};
 
 /// An operation on sessions. [`Record::uuid`] is the session's id, and [`Record::key`] is empty
-/// except for the identity.
+/// except for the tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionOp {
     /// `POST /v1/sessions`.

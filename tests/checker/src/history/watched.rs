@@ -29,7 +29,7 @@ pub struct Watched {
 /// The query parameters that select events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchFilter {
-    /// The identity of the client's API key; `None` for an operator, who sees all identities.
+    /// The tenant of the client's API key; `None` for an operator, who sees all tenants.
     pub identity: Option<String>,
     /// The key prefix, or the whole key if `is_exact`.
     pub prefix: String,

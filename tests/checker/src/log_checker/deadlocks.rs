@@ -60,7 +60,7 @@ fn compare(read: &Inspection, graph: &Graph) -> Result<Vec<&'static str>, String
         Route::Blockers => body.get("deadlock").into_iter().collect(),
         _ => elements(&body["deadlocks"]).iter().collect(),
     };
-    // No simulated identity has enough waits to reach a bound of the search or of the response.
+    // No simulated tenant has enough waits to reach a bound of the search or of the response.
     let is_counted = read.route == Route::Blockers || body["count"] == named.len();
     if body["complete"] != true || !is_counted {
         return Err("the response is incomplete".to_owned());

@@ -22,7 +22,7 @@ pub struct LiveView {
     pub from: u64,
     /// The node's applied index after the read.
     pub until: u64,
-    /// The API key used for the read. Only the locks of its identity are returned.
+    /// The API key used for the read. Only the locks of its tenant are returned.
     pub caller: KeyId,
     /// The held locks, by key.
     pub held: BTreeMap<String, LockView>,

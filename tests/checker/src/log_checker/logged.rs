@@ -214,7 +214,7 @@ pub(super) fn logged_uuid(record: &Record) -> &str {
 pub(super) struct Names<'a> {
     /// The uuids that clients chose for their acquires.
     client_uuids: HashSet<&'a str>,
-    /// The identity of every API key ever made.
+    /// The tenant of every API key ever made.
     identities: BTreeMap<KeyId, IdentityId>,
 }
 

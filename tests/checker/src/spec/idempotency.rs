@@ -115,7 +115,7 @@ impl Model {
         }
     }
 
-    /// Returns `true` if the quotas of an identity allow no further record for a request.
+    /// Returns `true` if the quotas of a tenant allow no further record for a request.
     fn is_capped(&self, identity: &IdentityId, operation: OperationKind, has_claim: bool) -> bool {
         let own = self
             .licences
@@ -208,7 +208,7 @@ impl Model {
         }
     }
 
-    /// The numbers of idempotency keys of an identity, and of all.
+    /// The numbers of idempotency keys of a tenant, and of all.
     fn key_usage(&self, identity: &IdentityId) -> (usize, usize) {
         let uses = self.idempotency.keys().filter_map(|id| match id {
             RecordKey::Idempotency(id) => Some((&id.identity, 1)),

@@ -104,7 +104,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// The lock with this key in the caller's identity.
+    /// The lock with this key in the caller's tenant.
     pub(super) fn lock(&self, key: &Key) -> Resource {
         Resource {
             identity: self.identity.clone(),

@@ -17,7 +17,7 @@ pub(super) const IDEMPOTENCY_KEYS_PER_WAITER_MAX: usize = 4;
 pub(super) const CLIENT_SILENCE_MS: u64 = 60_000;
 /// Maximum age of a client's first request when it is applied.
 pub(super) const CLIENT_OPENING_MS: u64 = 10_000;
-/// The deduplication records of an identity with a quota of 0, and those for each attempt.
+/// The deduplication records of a tenant with a quota of 0, and those for each attempt.
 pub(super) const REQUEST_RECORDS_MIN: u128 = 8_192;
 pub(super) const REQUEST_RECORDS_PER_ATTEMPT: u128 = 4;
 /// Unsettled operations per client.
@@ -92,7 +92,7 @@ pub(super) const FREE_HAND_OFFS_MAX: u32 = 4;
 pub(super) const EXPIRED_KEYS_PER_UNIT: usize = 64;
 /// The first expiry of a lock's holder in a batch costs one more unit for this many holders.
 pub(super) const HOLDERS_PER_UNIT: usize = 64;
-/// Identities with one kind of due work that take part in one round.
+/// Tenants with one kind of due work that take part in one round.
 pub(super) const TURNS_MAX: usize = 64;
 /// Holders among which a refusal looks for one whose lease has not expired.
 pub(super) const HOLDERS_SEARCHED_MAX: usize = 16;

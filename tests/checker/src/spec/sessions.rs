@@ -160,7 +160,7 @@ impl Model {
             .unwrap_or_else(no)
     }
 
-    /// A session of this identity that has neither expired nor been closed.
+    /// A session of this tenant that has neither expired nor been closed.
     fn open_mut(
         &mut self,
         id: SessionId,

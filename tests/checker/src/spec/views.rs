@@ -122,7 +122,7 @@ impl Model {
             .collect()
     }
 
-    /// The identity of an API key.
+    /// The tenant of an API key.
     ///
     /// # Errors
     /// If the key is not valid.

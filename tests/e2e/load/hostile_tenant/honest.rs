@@ -35,7 +35,7 @@ pub(super) fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted.get(at).copied().unwrap_or_default()
 }
 
-/// Runs two clients of the default identity at each node during `attack`. `name` makes their keys
+/// Runs two clients of the default tenant at each node during `attack`. `name` makes their keys
 /// unique.
 pub(super) fn observe<T>(
     cluster: &TestCluster,

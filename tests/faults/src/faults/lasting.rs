@@ -219,7 +219,7 @@ fn contend(context: &Context<'_>, is_over: &AtomicBool, refused: &AtomicU64) {
 /// Watches some locks across nodes. Returns the number of times that no node had its cursor.
 fn watch(context: &Context<'_>, number: u64, prefix: &str, is_over: &AtomicBool) -> u64 {
     let filter = WatchFilter {
-        // The identity of the configured API key.
+        // The tenant of the configured API key.
         identity: Some("default".to_owned()),
         prefix: prefix.to_owned(),
         ..WatchFilter::default()

@@ -1,7 +1,7 @@
 //! Clients with a script: a bootstrap, a hostile tenant, rare refusals, deadlocks, and the clients
 //! of a restore.
 //!
-//! The hostile tenant, the rare refusals and the deadlocks have identities of their own. Their
+//! The hostile tenant, the rare refusals and the deadlocks each have their own `identity`. Their
 //! requests are not in the history, but the checker replays them from the log, and compares the
 //! resulting tables and events with the reference model.
 

@@ -17,7 +17,7 @@ use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
 use crate::rng::Rng;
 use crate::trace;
 
-/// The identity of all licences that the operator issues.
+/// The `identity` of all licences that the operator issues.
 pub const TENANT: &str = "tenant";
 
 /// A new cluster has its first API key by then.

@@ -30,7 +30,7 @@ pub(super) struct Question {
     pub(super) settles: Vec<String>,
     /// The `fenceFrom` of the last response.
     pub(super) fence_from: Option<u64>,
-    /// True if the request uses a tenant's API key, and so another identity.
+    /// True if the request uses the API key of another tenant.
     pub(super) tenant: bool,
     pub(super) soft_fail: bool,
 }

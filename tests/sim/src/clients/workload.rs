@@ -20,7 +20,7 @@ mod renewed_waits;
 mod sessions;
 mod situations;
 
-/// Locks that all clients of an identity compete for.
+/// Locks that all clients of a tenant compete for.
 pub(super) const SHARED_KEYS: u64 = 3;
 
 /// The request timeout of a patient client, which is longer than any waiting window.

@@ -190,7 +190,7 @@ export interface Leader {
   readonly metadata: LockEvent['metadata'];
 }
 
-/** A held lock, as visible to every client in the same lock namespace (identity). */
+/** A held lock, as visible to every client in the same lock namespace (tenant). */
 export type LockView = Schemas['LockView'];
 /** A page of held locks. `cursor` requests the next page, and is null on the last page. */
 export type LocksPage = Schemas['LocksPage'];

@@ -10,7 +10,7 @@ import { until } from '../../harness/until.ts';
 /** A lease or a wait that outlasts every test, in ms. */
 export const LONG = 600_000;
 
-/** An identity of the shared cluster that only one test uses. */
+/** A tenant of the shared cluster that only one test uses. */
 export class Tenant {
   readonly identity: string;
   readonly licenceId: string;
@@ -32,7 +32,7 @@ export class Tenant {
     });
   }
 
-  /** Creates a licence with a new identity. Its waits and sessions end with the current test. */
+  /** Creates a licence with a new tenant. Its waits and sessions end with the current test. */
   static async create(name = 'console'): Promise<Tenant> {
     const identity = `console-${randomUUID().slice(0, 8)}`;
     const licence = await admin<Licence>('POST', '/admin/licences', { name, identity });

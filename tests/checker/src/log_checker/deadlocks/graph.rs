@@ -10,7 +10,7 @@ use crate::spec::{Model, Party, Wait};
 /// A set of waits, by ticket.
 pub(super) type Tickets = BTreeSet<u64>;
 
-/// The grants and the waits of an identity.
+/// The grants and the waits of a tenant.
 pub(super) struct Graph {
     pub(super) grants: Vec<Party>,
     pub(super) waits: Vec<Wait>,

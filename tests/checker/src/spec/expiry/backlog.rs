@@ -30,10 +30,10 @@ enum Work {
 /// Due work in the order of its deadlines, each with the last ms before it became due.
 type Queue<'a> = Vec<(&'a IdentityId, u64, Work)>;
 
-/// The identities whose turn in the current round is still to come.
+/// The tenants whose turn in the current round is still to come.
 type Round = VecDeque<IdentityId>;
 
-/// The first work of an identity in a queue, or of any identity.
+/// The first work of a tenant in a queue, or of any tenant.
 fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&IdentityId>) -> Option<(u64, &'a Work)> {
     let mut all = queue.iter();
     let (_, last_ms, work) = all.find(|(identity, ..)| wanted.is_none_or(|w| w == *identity))?;
@@ -148,7 +148,7 @@ impl Model {
         self.take_turn(round, &[&[self.session_queue()]])
     }
 
-    /// The earliest work of the next identity that has any. A new round is ordered by name, and
+    /// The earliest work of the next tenant that has any. A new round is ordered by name, and
     /// starts at a position given by the log index. `ranks` has the queues by falling priority.
     fn take_turn(&self, round: &mut Round, ranks: &[&[Queue<'_>]]) -> Option<Work> {
         let queues = || ranks.iter().copied().flatten();

@@ -27,7 +27,7 @@ impl Overdue {
 
     /// Returns how many items may be processed before a wait of `identity` ends with `outcome`.
     ///
-    /// Identities take turns at grants and timeouts. So however large another identity's backlog
+    /// Tenants take turns at grants and timeouts. So however large another tenant's backlog
     /// is, no more of it counts than `identity` has itself. For other outcomes all of it counts.
     pub fn ahead_of(&self, identity: &IdentityId, outcome: &Outcome) -> u64 {
         let turns = match outcome {

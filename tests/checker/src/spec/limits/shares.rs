@@ -1,4 +1,4 @@
-//! The share that one identity may take of each pool.
+//! The share that one tenant may take of each pool.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ fn allocated(length: usize) -> usize {
     length * 5 / 4
 }
 
-/// The usage of a pool by one identity, and by all identities.
+/// The usage of a pool by one tenant, and by all tenants.
 pub(in crate::spec) type Usage = (usize, usize);
 
 pub(in crate::spec) fn usage<'a>(
@@ -37,7 +37,7 @@ pub(in crate::spec) fn usage<'a>(
     })
 }
 
-/// An identity may have at most as much as is free. The last 1/16 of a pool is for identities that
+/// A tenant may have at most as much as is free. The last 1/16 of a pool is for tenants that
 /// have at most 1/16,384 of it.
 pub(in crate::spec) fn has_room((own, all): Usage, new: usize, capacity: usize) -> bool {
     let free = capacity.saturating_sub(all);

@@ -1,4 +1,4 @@
-//! The holders and waiters of an identity, from which deadlocks are derived.
+//! The holders and waiters of a tenant, from which deadlocks are derived.
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::names::{Holder, Key, Resource};
@@ -34,7 +34,7 @@ pub(crate) struct Wait {
 }
 
 impl Model {
-    /// Every grant of an identity.
+    /// Every grant of a tenant.
     pub(crate) fn grants_of(&self, identity: &str) -> Vec<Party> {
         let mut grants = Vec::new();
         let all = self.holdings.iter();
@@ -54,7 +54,7 @@ impl Model {
         Some(self.waiter_at(lock, ticket)?.joined_ms)
     }
 
-    /// Every wait of an identity.
+    /// Every wait of a tenant.
     pub(crate) fn waits_of(&self, identity: &str) -> Vec<Wait> {
         let all = self.queues.iter();
         let own = all.filter(|(lock, _)| lock.identity.as_str() == identity);

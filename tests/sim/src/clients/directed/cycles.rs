@@ -5,14 +5,14 @@ use tokio::task::JoinSet;
 
 use super::{Caller, sleep_ms};
 
-/// The identity of these clients.
+/// The tenant of these clients.
 pub(super) const IDENTITY: &str = "cycles";
 /// The prefix of their scoped API key.
 pub(super) const SCOPE: &str = "shared-1";
 
 const READ_WRITE: &str = "shared-1-read-write";
 const POOL: &str = "shared-1-pool";
-/// The other identities use these keys too. One is outside [`SCOPE`].
+/// The other tenants use these keys too. One is outside [`SCOPE`].
 pub(super) const KEYS: [&str; 5] = [
     "shared-1-left",
     "shared-1-middle",

@@ -102,9 +102,9 @@ impl Inspector<'_> {
         }
     }
 
-    /// Returns an identity, the prefix of the credential, and its secret.
+    /// Returns a tenant, the prefix of the credential, and its secret.
     fn credential(&self, route: Route) -> (&'static str, String, String) {
-        // The other identities have more varied histories, and fewer deadlocks.
+        // The other tenants have more varied histories, and fewer deadlocks.
         let others = if route == Route::History { 500 } else { 200 };
         let (identity, scope, secret) = if !self.rng.chance(others) {
             let (at, scope) = self.rng.pick(&[(0, ""), (1, SCOPE)]);

@@ -112,7 +112,7 @@ export class Requests {
   }
 
   /**
-   * Returns a page of the open sessions of the identity, oldest first. Requires an API key without a
+   * Returns a page of the open sessions of the tenant, oldest first. Requires an API key without a
    * prefix. Throws an {@link EvermindError} if the request fails.
    */
   async listSessions(options: PageOptions = {}): Promise<SessionsPage> {
@@ -120,7 +120,7 @@ export class Requests {
   }
 
   /**
-   * Closes any session of the identity by its public `name`, such as `ses_7`, and force-releases its
+   * Closes any session of the tenant by its public `name`, such as `ses_7`, and force-releases its
    * locks. Requires an API key with the permission `force` and without a prefix. Resolves to false
    * if the session had already ended, possibly through an earlier attempt of this call.
    *

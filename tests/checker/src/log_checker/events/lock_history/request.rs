@@ -21,7 +21,7 @@ enum Number {
 #[derive(Default)]
 pub(super) struct Requests<'a> {
     all: Vec<Vec<&'a Placed>>,
-    /// Indexes into `all`, by identity, key and number.
+    /// Indexes into `all`, by tenant, key and number.
     indexes: BTreeMap<(&'a str, &'a str, Number), usize>,
 }
 
@@ -57,7 +57,7 @@ impl<'a> Requests<'a> {
         requests
     }
 
-    /// The events of each request of an identity.
+    /// The events of each request of a tenant.
     pub(super) fn of(&self, identity: &str) -> impl Iterator<Item = &[&'a Placed]> {
         let all = self.all.iter().map(Vec::as_slice);
         all.filter(move |events| events[0].1.resource.identity.as_str() == identity)
