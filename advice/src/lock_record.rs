@@ -94,7 +94,8 @@ impl LockRecord {
     }
 
     pub(super) fn note(&mut self, event: &LockEvent) {
-        let (now_ms, asked) = (event.at_ms, event.asked);
+        let now_ms = event.at_ms;
+        let asked = event.asked;
         self.turn(now_ms);
         let waited_ms = now_ms.saturating_sub(asked.since_ms);
         let counts = &mut self.current.counts;

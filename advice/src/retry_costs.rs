@@ -64,7 +64,8 @@ impl RetryCosts {
 
     /// Records a wait that finished at `now`. Counts at most 1,024 tenants per hour.
     pub fn note(&self, wait: &Wait<'_>, now: Instant) {
-        let (window_ms, attempts) = (wait.window_ms, wait.settings.attempts);
+        let window_ms = wait.window_ms;
+        let attempts = wait.settings.attempts;
         let charged = |attempts| {
             let waited_ms = wait.waited_ms.unwrap_or(window_ms);
             wait.key_count * (1 + retries(waited_ms, attempts, window_ms))
@@ -167,10 +168,8 @@ mod tests {
 
     #[test]
     fn the_cost_of_the_same_waits_is_known() {
-        let (costs, acme) = (
-            RetryCosts::new(Instant::now()),
-            IdentityId::new("acme").unwrap(),
-        );
+        let costs = RetryCosts::new(Instant::now());
+        let acme = IdentityId::new("acme").unwrap();
         for waited_ms in [100, 1_200, 4_900, 5_000] {
             note(&costs, &acme, DEFAULT, waited_ms);
         }
@@ -188,10 +187,8 @@ mod tests {
 
     #[test]
     fn old_waits_are_forgotten() {
-        let (costs, acme) = (
-            RetryCosts::new(Instant::now()),
-            IdentityId::new("acme").unwrap(),
-        );
+        let costs = RetryCosts::new(Instant::now());
+        let acme = IdentityId::new("acme").unwrap();
         let turn_after = |hours| {
             let mut periods = costs.0.lock();
             let over = periods.began + PERIOD * hours;

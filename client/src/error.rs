@@ -248,8 +248,10 @@ fn subject(key: Option<&str>) -> String {
 }
 
 fn no_majority(answered: &[String], silent: &[String]) -> String {
-    let (up, all) = (answered.len(), answered.len() + silent.len());
-    let (answered, silent) = (answered.join(", "), silent.join(", "));
+    let up = answered.len();
+    let all = answered.len() + silent.len();
+    let answered = answered.join(", ");
+    let silent = silent.join(", ");
     if up == 0 {
         return format!("no node answered: {silent}");
     }

@@ -100,7 +100,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             connection,
             json,
         } => {
-            let (client, runtime) = (connection.client()?, single_threaded()?);
+            let client = connection.client()?;
+            let runtime = single_threaded()?;
             let chunks = download(&client, &runtime);
             if file.as_os_str() == "-" {
                 return save_to_stdout(chunks, *json);

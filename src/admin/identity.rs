@@ -114,7 +114,9 @@ async fn check(operator: &Client, identity: &str) -> Result<(), Failure> {
     }
     let is_meant = |licence: &&LicenceInfo| licence.id == identity || licence.name == identity;
     let advice = |licence: &LicenceInfo| {
-        let (id, name, identity) = (&licence.id, &licence.name, &licence.identity);
+        let id = &licence.id;
+        let name = &licence.name;
+        let identity = &licence.identity;
         format!(
             "for the licence {id} ({name:?}), pass --identity {}",
             shell::quote(identity)

@@ -48,7 +48,8 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
         Ok(matches) => return Ok(matches),
         Err(error) => error,
     };
-    let (mut command, mut rest) = (&*cli, words.iter().skip(1));
+    let mut command = &*cli;
+    let mut rest = words.iter().skip(1);
     while let Some(subcommand) = rest.next().and_then(|word| command.find_subcommand(word)) {
         command = subcommand;
     }

@@ -21,7 +21,8 @@ pub(crate) fn with_sdk_variables(cli: Command) -> Command {
 /// warning, because it may be meant for the command of `lock run`. It is an error if it looks like
 /// an address and nothing else selects the cluster: the command would use another cluster.
 pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> {
-    let (mut command, mut flags) = (cli, matches);
+    let mut command = cli;
+    let mut flags = matches;
     while let Some((name, inner)) = flags.subcommand()
         && let Some(subcommand) = command.find_subcommand(name)
     {

@@ -219,7 +219,8 @@ pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Er
         client.set_limit(lock, args.limit).await
     });
     let response = progress::wait_for(client, NO_RESPONSE_YET, change).await?;
-    let (key, permits) = (&args.target.key, response.value.permits_in_use);
+    let key = &args.target.key;
+    let permits = response.value.permits_in_use;
     let nothing = (permits == 0).then_some("no holders");
     let output = Output {
         json: response.body,

@@ -100,10 +100,8 @@ fn metadata(lock: &LockInfo) -> String {
     let mut text = String::new();
     for holder in &lock.holders {
         if let Some(metadata) = &holder.metadata {
-            let (token, gap) = (
-                holder.fencing_token,
-                if text.is_empty() { "\n" } else { "" },
-            );
+            let token = holder.fencing_token;
+            let gap = if text.is_empty() { "\n" } else { "" };
             let _ = writeln!(text, "{gap}Metadata of token {token}: {}", json(metadata));
         }
     }
@@ -168,7 +166,8 @@ fn sentence(
     }: &WaitEdge,
 ) -> String {
     let time = |ms: Option<u64>| ms.map(|ms| format!(" for {}", duration::show(ms)));
-    let (other, held) = (name(blocker), time(blocker.held_for_ms).unwrap_or_default());
+    let other = name(blocker);
+    let held = time(blocker.held_for_ms).unwrap_or_default();
     match (waiter, blocker.ticket) {
         (None, None) => format!("{other} has held {key}{held}"),
         (None, Some(_)) => format!("{key} is reserved for {other}"),

@@ -48,7 +48,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         );
     }
     let runtime = single_threaded()?;
-    let (search, json) = (target.scope.search(), target.scope.json);
+    let search = target.scope.search();
+    let json = target.scope.json;
     let print = |outcome| runtime.block_on(search.print(json, outcome, to_failure_of_force));
     let token = match args.token {
         Some(token) if !asks => token,
@@ -79,7 +80,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         say!(
             "hint: stop the former holder: it can still use the protected resource unless the resource checks fencing tokens"
         );
-        let (key, owner) = (&target.key, shown(response.value.owner.as_deref()));
+        let key = &target.key;
+        let owner = shown(response.value.owner.as_deref());
         Output {
             json: response.body,
             text: format!("released {key}\ntoken  {token}\nowner  {owner}\n"),

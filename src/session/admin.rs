@@ -71,7 +71,8 @@ impl Scope {
     async fn read(&self, client: &Client, of: SessionsOf<'_>) -> Result<Vec<SessionInfo>, Error> {
         let key_id = self.api_key_id.as_ref();
         let is_selected = |session: &SessionInfo| key_id.is_none_or(|id| *id == session.api_key);
-        let (mut sessions, mut cursor) = (Vec::new(), None);
+        let mut sessions = Vec::new();
+        let mut cursor = None;
         loop {
             let page = client.sessions(of, cursor.as_deref());
             let page = progress::wait_for(client, NO_RESPONSE_YET, page).await?;
@@ -170,7 +171,8 @@ pub(crate) fn break_sessions(args: &Break) -> Result<ExitCode, Failure> {
         );
     }
     let client = args.scope.client()?.fail_fast();
-    let (runtime, search) = (single_threaded()?, args.scope.search());
+    let runtime = single_threaded()?;
+    let search = args.scope.search();
     let closed = runtime.block_on(force_close(&client, args));
     if let (Some(name), Ok([])) = (&args.name, closed.as_deref()) {
         let identity = args.scope.identity.as_ref();

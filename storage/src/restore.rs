@@ -181,7 +181,8 @@ fn copy_checkpoint(table: &Path, scratch: &Path) -> PathBuf {
         fs::create_dir(to)?;
         for entry in fs::read_dir(from)? {
             let entry = entry?;
-            let (from, to) = (entry.path(), to.join(entry.file_name()));
+            let from = entry.path();
+            let to = to.join(entry.file_name());
             if entry.file_type()?.is_dir() {
                 copy(&from, &to)?;
             } else {

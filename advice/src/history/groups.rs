@@ -14,7 +14,8 @@ const NONE: u32 = u32::MAX;
 /// Returns the pattern of a key. A word with a digit counts as an id, and ids do not affect the
 /// pattern: `order/17` and `order/4f2a` have the same one.
 fn pattern(key: &str) -> u8 {
-    let (mut hash, mut has_id) = (0_u32, false);
+    let mut hash = 0_u32;
+    let mut has_id = false;
     for word in key.as_bytes().split(u8::is_ascii_punctuation) {
         if word.iter().any(u8::is_ascii_digit) {
             has_id = true;

@@ -192,7 +192,8 @@ impl Store {
         if let Some(slot) = self.slots.get(&hash) {
             return *slot;
         }
-        let (tenant, key) = (self.tenant(&resource.identity), resource.key.as_str());
+        let tenant = self.tenant(&resource.identity);
+        let key = resource.key.as_str();
         let lock = Some(Lock {
             key: resource.key.clone(),
             hash,

@@ -201,7 +201,8 @@ impl Browsers {
         } else {
             ("", "")
         };
-        let (name, seconds) = (&self.cookie, lifetime.as_secs());
+        let name = &self.cookie;
+        let seconds = lifetime.as_secs();
         format!(
             "{prefix}{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"
         )

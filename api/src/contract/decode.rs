@@ -121,7 +121,8 @@ impl de::Error for Error {
     }
 
     fn unknown_field(name: &str, allowed: &'static [&'static str]) -> Self {
-        let (name, allowed) = (echo(name).into_owned(), allowed.join(", "));
+        let name = echo(name).into_owned();
+        let allowed = allowed.join(", ");
         Self::Unknown { name, allowed }
     }
 

@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn a_new_key_is_valid_and_unique() {
         for kind in [SecretKind::ApiKey, SecretKind::LicenceKey] {
-            let (first, second) = (Secret::new(kind).unwrap(), Secret::new(kind).unwrap());
+            let first = Secret::new(kind).unwrap();
+            let second = Secret::new(kind).unwrap();
             assert_ne!(first.text(), second.text());
             assert_eq!(first.text().len(), 4 + DIGITS);
             assert!(kind.has_valid_checksum(first.text()));

@@ -281,7 +281,8 @@ impl<B: Backend> Feed<B> {
     /// `until`. If the client's cursor is about to drop out of the event buffer, responds early to
     /// give the client a newer cursor.
     async fn poll(&mut self, until: Instant) -> Result<Bytes, Problem> {
-        let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
+        let state = Arc::clone(&self.state);
+        let identity = self.identity.clone();
         loop {
             let is_last = tokio::select! {
                 biased;
@@ -333,7 +334,8 @@ impl<B: Backend> Feed<B> {
         if self.has_ended {
             return None;
         }
-        let (state, identity) = (Arc::clone(&self.state), self.identity.clone());
+        let state = Arc::clone(&self.state);
+        let identity = self.identity.clone();
         if let Some(snapshot) = &mut self.snapshot {
             let step = || snapshot.next_part(self.format);
             let text = state.time_budget.run(identity.as_ref(), step).await;

@@ -75,7 +75,8 @@ async fn answer<B: Backend>(
     identity: &IdentityId,
     query: HistoryQuery,
 ) -> Result<Response<Body>, Problem> {
-    let (history, cluster) = (&state.events.history, &state.events.cluster_id);
+    let history = &state.events.history;
+    let cluster = &state.events.cluster_id;
     let payer = caller.map(|_| identity);
     let permit = state.list_responses.take(payer)?;
     // After a linearizable read, this node has also applied the entries of any other node's cursor.

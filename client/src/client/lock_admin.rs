@@ -106,7 +106,8 @@ impl Client {
         fencing_token: u64,
         reason: &str,
     ) -> Result<Response<ForceReleased>, Error> {
-        let (path, reason) = (lock.target("locks", ""), encode(reason));
+        let path = lock.target("locks", "");
+        let reason = encode(reason);
         let path = format!("{path}&fencingToken={fencing_token}&reason={reason}");
         parse(self.send(Call::new(Method::DELETE, path), None).await?)
             .map_err(|error| error.about(&[lock.key]))

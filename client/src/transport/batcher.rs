@@ -164,7 +164,8 @@ impl Batcher {
 
     /// Sends a batch, and gives each call its outcome. Continues if the calls are cancelled.
     async fn exchange(self: Arc<Self>, transport: Arc<Transport>, batch: Batch, _slot: Slot) {
-        let (call, count) = (batch.body.into_call(), batch.callers.len());
+        let call = batch.body.into_call();
+        let count = batch.callers.len();
         let mut request = pin!(transport.send(&self.endpoint, &call, batch.timeout));
         let outcome = tokio::time::timeout(STALLED_AFTER, &mut request).await;
         let is_stalled = outcome.is_err();

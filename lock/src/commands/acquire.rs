@@ -106,7 +106,8 @@ pub(super) fn run(
 
     // 3. Store the outcome for retries, refusals included.
     if let Some(slot) = slot {
-        let (holder, now_ms) = (request.acquire.holder.clone(), t.now_ms());
+        let holder = request.acquire.holder.clone();
+        let now_ms = t.now_ms();
         let requests = &mut t.state.requests;
         requests.keep_acquire(slot, request.resource, holder, &outcome, now_ms);
     }
@@ -206,7 +207,8 @@ fn wait(
     request: &Request<'_>,
     queue_len: usize,
 ) -> Result<Outcome, Refusal> {
-    let (resource, claim) = (&request.resource, &request.acquire.claim);
+    let resource = &request.resource;
+    let claim = &request.acquire.claim;
     let (lease_ms, description) = admit(t.state, request)?;
     let waiter = request.waiter(t, lease_ms);
     if waiter.window_ms == 0 {
@@ -253,7 +255,8 @@ fn begin(
     exceeded: Option<Limit>,
     description: &Description,
 ) -> Result<(), Refusal> {
-    let (resource, acquire) = (&request.resource, request.acquire);
+    let resource = &request.resource;
+    let acquire = request.acquire;
     let descriptions = &mut t.state.descriptions;
     let too_large = || descriptions.limit(resource, description);
     if let Some(limit) = exceeded.or_else(too_large) {

@@ -16,7 +16,8 @@ pub(super) fn attach(
     request: &Request<'_>,
     is_retry: bool,
 ) -> Result<Outcome, Refusal> {
-    let (locks, acquire) = (&t.state.locks, request.acquire);
+    let locks = &t.state.locks;
+    let acquire = request.acquire;
     let lock = locks.get(&request.resource);
     let waiter = lock.and_then(|lock| lock.queue.of(&acquire.holder));
     let Some(waiter) = waiter else {
@@ -24,7 +25,8 @@ pub(super) fn attach(
         return Ok(Outcome::Stale);
     };
     let is_free = locks.is_open_for(&request.resource, waiter);
-    let (ticket, key_count) = (waiter.ticket, waiter.key_count());
+    let ticket = waiter.ticket;
+    let key_count = waiter.key_count();
 
     // 1. A waiter has a bounded number of requests and of idempotency keys.
     let new_name = request.name.as_ref();
@@ -56,7 +58,8 @@ pub(super) fn attach(
     //    others, so it changes neither.
     let renews = !is_retry && !progress.is_resumed();
     let now_ms = t.now_ms();
-    let (new_name, attached) = (new_name.cloned(), request.attached(t));
+    let new_name = new_name.cloned();
+    let attached = request.attached(t);
     t.attach_request(&request.resource, ticket, attached, |waiter| {
         waiter.names.extend(new_name);
         if renews {

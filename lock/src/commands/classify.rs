@@ -22,7 +22,8 @@ pub(super) enum Case {
 #[inline]
 pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Refusal> {
     let resource = &request.resource;
-    let (holder, claim) = (&request.acquire.holder, &request.acquire.claim);
+    let holder = &request.acquire.holder;
+    let claim = &request.acquire.claim;
     if state.has_other_keys(resource, holder, &claim.keys) {
         return Err(Refusal::UuidInUse);
     }
@@ -112,7 +113,8 @@ fn as_if_free(
     request: &Request<'_>,
     lock: Option<&Lock>,
 ) -> Option<Result<Case, Refusal>> {
-    let (lock, acquire) = (lock?, request.acquire);
+    let lock = lock?;
+    let acquire = request.acquire;
     let grant = lock.grants.iter().next()?;
     let is_later_key = !lock.grants.keys()?.is_led_by(&request.resource);
     let granted = Granted {

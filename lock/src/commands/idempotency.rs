@@ -20,7 +20,8 @@ pub(super) fn authorize(
     caller: KeyId,
     keys: &LockKeys,
 ) -> Result<Caller, Refusal> {
-    let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
+    let accounts = &mut t.state.accounts;
+    let wall_ms = t.state.wall_ms;
     let caller = accounts.caller(caller, Permission::Acquire, Some(keys.first()), wall_ms)?;
     caller.check_keys(keys.set())?;
     Ok(caller)
@@ -88,7 +89,8 @@ pub(super) fn run_once(
     let key = request.keys.first();
     t.expire_due(request.caller, key, request.holder);
     let caller = authorize(t, request.caller, request.keys)?;
-    let (identity, key) = (caller.identity.clone(), key.clone());
+    let identity = caller.identity.clone();
+    let key = key.clone();
     let resource = Resource { identity, key };
     if caller.prefix.is_some() {
         // One key is enough to name a multi-key claim.

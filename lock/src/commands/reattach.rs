@@ -9,7 +9,8 @@ use crate::transition::Transition;
 pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     // 1. Find the detached request. There is none if the wait ended, or if the client
     //    disconnected after its node sent this command.
-    let (operation, resource) = (attachment.operation, &attachment.resource);
+    let operation = attachment.operation;
+    let resource = &attachment.resource;
     t.expire_due_request(resource, operation);
     let state = &*t.state;
     let Some((of, ticket)) = state.attachments.detached(operation) else {

@@ -24,7 +24,9 @@ pub(super) fn keep_all(t: &mut Transition<'_>, all: Vec<(KeyId, SessionId)>) -> 
 }
 
 pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Outcome, Refusal> {
-    let (id, now_ms, wall_ms) = (command.id, t.now_ms(), t.state.wall_ms);
+    let id = command.id;
+    let now_ms = t.now_ms();
+    let wall_ms = t.state.wall_ms;
     let accounts = &mut t.state.accounts;
     let caller = accounts.caller(command.caller, Permission::Acquire, None, wall_ms)?;
     match command.step {
@@ -74,7 +76,8 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
 pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Result<(), Refusal> {
     let mut identity = command.identity;
     if let Some(key) = command.caller {
-        let (accounts, wall_ms) = (&mut t.state.accounts, t.state.wall_ms);
+        let accounts = &mut t.state.accounts;
+        let wall_ms = t.state.wall_ms;
         let caller = accounts.caller(key, Permission::Force, None, wall_ms)?;
         if caller.prefix.is_some() {
             // The session may hold any lock of the tenant.
@@ -103,7 +106,8 @@ fn open(
     id: SessionId,
     session: Session,
 ) -> Result<Outcome, Refusal> {
-    let (sessions, now_ms) = (&t.state.sessions, t.now_ms());
+    let sessions = &t.state.sessions;
+    let now_ms = t.now_ms();
     // A duplicate of the command finds its session open.
     if let Some(existing) = sessions.live(id, &session.identity, now_ms) {
         let expires_in_ms = existing.ends_ms - now_ms;
@@ -115,7 +119,8 @@ fn open(
     if let Some(limit) = sessions.limit(&session, caller.prefix.is_some()) {
         return Err(Refusal::LimitReached(limit));
     }
-    let (number, expires_in_ms) = (t.state.locks.mint_ticket(), session.ends_ms - now_ms);
+    let number = t.state.locks.mint_ticket();
+    let expires_in_ms = session.ends_ms - now_ms;
     t.state.sessions.insert(id, Session { number, ..session });
     Ok(opened(t, expires_in_ms))
 }

@@ -63,7 +63,8 @@ impl Caller {
 
 impl Accounts {
     pub(crate) fn new(hash_key: HashKey) -> Self {
-        let (licences, api_keys) = (CowMap::new(hash_key), CowMap::new(hash_key));
+        let licences = CowMap::new(hash_key);
+        let api_keys = CowMap::new(hash_key);
         Self::restore(licences, api_keys, CowMap::new(hash_key), 1, 1, 0)
     }
 

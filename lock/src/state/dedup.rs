@@ -226,7 +226,8 @@ enum At {
 
 impl At {
     fn of(resource: &Resource, id: &RequestId) -> Self {
-        let (identity, operation) = (resource.identity.clone(), OperationKind::Acquire);
+        let identity = resource.identity.clone();
+        let operation = OperationKind::Acquire;
         match id {
             RequestId::Key(key) => Self::Key(DedupId::Text(IdempotencyId {
                 identity,

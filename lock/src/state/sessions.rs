@@ -69,7 +69,8 @@ impl Index {
     }
 
     fn count(&mut self, session: &Session, removed: usize, added: usize) {
-        let (identity, bytes) = (&session.identity, session.description.text_bytes());
+        let identity = &session.identity;
+        let bytes = session.description.text_bytes();
         self.of_identity.change(identity, removed, added);
         self.of_api_key.change(&session.api_key, removed, added);
         (self.text_bytes).change(identity, removed * bytes, added * bytes);
@@ -162,7 +163,8 @@ impl Sessions {
     /// Returns the limit that a new session would exceed, if any. An API key that is restricted to
     /// a prefix gets only part of its tenant's session limit, to leave room for other API keys.
     pub(crate) fn limit(&self, new: &Session, has_prefix: bool) -> Option<Limit> {
-        let (index, identity) = (&self.index, &new.identity);
+        let index = &self.index;
+        let identity = &new.identity;
         let left = SESSIONS_PER_IDENTITY_MAX.saturating_sub(index.of_identity.own(identity));
         let bytes = new.description.text_bytes();
         if left == 0

@@ -200,7 +200,8 @@ impl LockTable {
         };
         let mut waiting = queue.filter(|waiter| waiter.ends_ms() >= now_ms && !is_over(waiter));
         let view = |waiter| self.waiter_view(resource, waiter);
-        let (mut waiters, mut bytes) = (Vec::new(), 0);
+        let mut waiters = Vec::new();
+        let mut bytes = 0;
         while waiters.len() < limit.max(1)
             && bytes < PAGE_BYTES
             && let Some(waiter) = waiting.next().map(view)

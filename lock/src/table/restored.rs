@@ -153,7 +153,8 @@ impl Frozen {
         self,
         restoration: Restoration,
     ) -> impl Iterator<Item = (RecordKey, Record)> + use<> {
-        let (now_ms, node) = (self.meta.now_ms, self.restored_node());
+        let now_ms = self.meta.now_ms;
+        let node = self.restored_node();
         let member = Member {
             node,
             ..Member::default()
@@ -163,7 +164,8 @@ impl Frozen {
         let above_first = self.roster.first_token.saturating_add(1);
         let next_token = self.meta.next_token.max(token_floor).max(above_first);
         let roster = self.roster.restored(&self.members, next_token);
-        let (locks, sessions) = (self.locks.clone(), self.sessions.clone());
+        let locks = self.locks.clone();
+        let sessions = self.sessions.clone();
         let all = sessions.clone();
         let holds = move |id: &ClaimId| {
             crate::mutant!(RestoreDropsLocks: return None);

@@ -25,7 +25,10 @@ impl LockTable {
         let mut all = all
             .take_while(|(session, _)| identity.is_none_or(|wanted| session.identity == *wanted))
             .peekable();
-        let (mut sessions, mut bytes, mut last, now_ms) = (Vec::new(), 0, None, self.now_ms());
+        let mut sessions = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
+        let now_ms = self.now_ms();
         for (session, claims) in all.by_ref().take(EXAMINED_MAX) {
             last = Some(session);
             if session.over_ms() > now_ms {

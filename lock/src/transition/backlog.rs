@@ -53,7 +53,9 @@ impl State {
 
     /// Returns the tenants with overdue work that a client is waiting for. May contain duplicates.
     fn urgent_identities(&self) -> Vec<IdentityId> {
-        let (index, now_ms, max) = (&self.locks.index, self.now_ms, TURNS_PER_ROUND_MAX);
+        let index = &self.locks.index;
+        let now_ms = self.now_ms;
+        let max = TURNS_PER_ROUND_MAX;
         (index.grantable.due_groups(u64::MAX, max))
             .chain(index.waits.due_groups(now_ms, max))
             .chain(index.contended.due_groups(now_ms, max))
@@ -246,7 +248,8 @@ impl Transition<'_> {
 
     #[inline]
     fn next_over_session(&self, round: &mut Round) -> Option<SessionId> {
-        let (ends, now_ms) = (&self.state.sessions.index.ends, self.now_ms());
+        let ends = &self.state.sessions.index.ends;
+        let now_ms = self.now_ms();
         ends.due(None, now_ms)?;
         let identities = || (ends.due_groups(now_ms, TURNS_PER_ROUND_MAX).cloned()).collect();
         round.next(self.log_index, identities, |id| {

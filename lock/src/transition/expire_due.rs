@@ -110,7 +110,8 @@ impl Transition<'_> {
         let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) else {
             return;
         };
-        let (ticket, key_count) = (waiter.ticket, waiter.key_count());
+        let ticket = waiter.ticket;
+        let key_count = waiter.key_count();
         // A multi-key request can meet another multi-key wait of its uuid on each of its keys.
         if key_count == 1 || self.is_overdue(resource, ticket) && self.may_clean(key_count) {
             self.expire_due_wait(resource, ticket);
@@ -146,7 +147,8 @@ impl Transition<'_> {
     /// Returns the fencing token of a grant to remove: the first expired lease, or else the oldest
     /// grant if its session has ended.
     fn first_over(&self, resource: &Resource) -> Option<u64> {
-        let (lock, now_ms) = (self.state.locks.get(resource)?, self.now_ms());
+        let lock = self.state.locks.get(resource)?;
+        let now_ms = self.now_ms();
         match lock.grants.first_end() {
             Some((ends_ms, token)) if ends_ms < now_ms => Some(token),
             _ => {
@@ -206,7 +208,8 @@ impl Transition<'_> {
     /// The work budget does not stop this step, so it must be cheap even if every API key expires.
     #[cold]
     pub(crate) fn revoke_expired_keys(&mut self) -> usize {
-        let (accounts, wall_ms) = (&mut self.state.accounts, self.state.wall_ms);
+        let accounts = &mut self.state.accounts;
+        let wall_ms = self.state.wall_ms;
         let of_licences = accounts.take_expired_licences(wall_ms);
         let keys = accounts.take_expired_keys(wall_ms);
         let count = of_licences.len() + keys.len();
@@ -220,7 +223,8 @@ impl Transition<'_> {
             return count;
         }
         let at_ms = self.now_ms();
-        let (mut of_licences, mut keys) = (&of_licences[..], &keys[..]);
+        let mut of_licences = &of_licences[..];
+        let mut keys = &keys[..];
         let mut revoked = Vec::with_capacity(of_licences.len().max(keys.len()));
         self.state.attachments.for_each_key(|key| {
             let reason = if skip_to(&mut of_licences, key) {

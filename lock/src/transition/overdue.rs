@@ -74,7 +74,8 @@ impl Transition<'_> {
     /// Returns the tickets of a lock's overdue waits for more than `limit` permits. Abandoned
     /// requests do not count: no client reads their outcome, and each costs a lookup.
     pub(super) fn overdue_above(&self, resource: &Resource, limit: u32) -> Vec<u64> {
-        let (locks, revocations) = (&self.state.locks, &self.state.revocations);
+        let locks = &self.state.locks;
+        let revocations = &self.state.revocations;
         let Some(Lock { queue, .. }) = locks.get(resource) else {
             return Vec::new();
         };

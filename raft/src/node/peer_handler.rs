@@ -184,7 +184,8 @@ impl PeerHandler for Handler {
                 return Err(io::Error::other("the disk is stalled"));
             }
             let receiver = self.snapshots.receive().await?;
-            let (raft, table) = (self.raft.clone(), self.state.replica.table.clone());
+            let raft = self.raft.clone();
+            let table = self.state.replica.table.clone();
             Ok(Box::new(Incoming {
                 receiver,
                 raft,

@@ -108,7 +108,8 @@ pub(crate) async fn serve_questions(
     const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
     let reply = &reply;
     let serve = async |stream, slot: UnauthenticatedConnection| {
-        let (within, replaced) = (endpoint.config.handshake, slot.replaced.clone());
+        let within = endpoint.config.handshake;
+        let replaced = slot.replaced.clone();
         let served = tokio::select! {
             biased;
             served = timeout(within, serve_question(endpoint, stream, slot, reply)) => served,

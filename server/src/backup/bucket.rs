@@ -97,7 +97,8 @@ impl Bucket {
 
     /// Reads an object of up to 8 GiB into memory. Fails if it is missing or a request fails.
     pub fn download(&self, url: &Path) -> Result<Vec<u8>, Failure> {
-        let (key, mut all) = (object_key(url)?, Vec::new());
+        let key = object_key(url)?;
+        let mut all = Vec::new();
         loop {
             let read = self.read(&key, all.len(), PART_BYTES);
             let (part, size) = read.map_err(|error| failed("read", url, &error))?;

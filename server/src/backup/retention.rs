@@ -41,7 +41,8 @@ impl Retention<'_> {
     /// Returns the time at which the newest backup was saved. Skips files that are dated in the
     /// future, which would silence the stale-backup alert.
     pub(super) fn last_saved(&self, store: &Store) -> Result<Option<SystemTime>, Failure> {
-        let (mut files, now) = (store.list(self.dir)?, SystemTime::now());
+        let mut files = store.list(self.dir)?;
+        let now = SystemTime::now();
         files.retain(|file| file.modified <= now + SKEW_MAX);
         files.sort_by_key(|file| Reverse(file.modified));
         for file in files {

@@ -157,10 +157,8 @@ impl Credentials {
                 "the new TLS certificate is for another node; keeping the current certificate"
             ),
             Ok(loaded) => {
-                let (expires, fingerprint) = (
-                    loaded.chain.first_to_expire().expiry(),
-                    loaded.chain.leaf().fingerprint.clone(),
-                );
+                let expires = loaded.chain.first_to_expire().expiry();
+                let fingerprint = loaded.chain.leaf().fingerprint.clone();
                 let mut read = self.read.write().unwrap_or_else(PoisonError::into_inner);
                 if !Arc::ptr_eq(&read.1, &current) {
                     // `identify` has issued a certificate with more names meanwhile.

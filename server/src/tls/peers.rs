@@ -55,7 +55,8 @@ impl PeerTls {
 
 impl Wrap for PeerTls {
     fn wrap(&self, stream: PeerStream, side: Side) -> BoxFuture<'static, io::Result<Wrapped>> {
-        let (credentials, plain) = (Arc::clone(&self.credentials), self.plain.clone());
+        let credentials = Arc::clone(&self.credentials);
+        let plain = self.plain.clone();
         Box::pin(async move {
             match side {
                 Side::Acceptor => accept(stream, &credentials, plain.is_some()).await,

@@ -53,7 +53,9 @@ impl Report {
 
     pub(super) fn event(&self, action: &str) -> AuditEvent {
         let text = |text: &str| AuditText::new(text).expect("audit fields are short ASCII");
-        let (cluster, made, index) = (&self.old_cluster, date(self.made_ms), self.log_index);
+        let cluster = &self.old_cluster;
+        let made = date(self.made_ms);
+        let index = self.log_index;
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         AuditEvent {
             at_ms: as_ms(now.unwrap_or_default()),
@@ -69,7 +71,8 @@ impl Report {
     }
 
     pub(super) fn print(&self, terms: &Terms) -> Result<ExitCode, Failure> {
-        let (node, made) = (self.node, date(self.made_ms));
+        let node = self.node;
+        let made = date(self.made_ms);
         let dir = self.data_dir.display();
         if terms.json {
             let kept = self.kept.as_ref().map(|path| path.display().to_string());

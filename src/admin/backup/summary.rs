@@ -37,9 +37,11 @@ impl Summary {
     pub(super) fn new(path: &Path, bytes: u64, header: &BackupHeader) -> Self {
         let covers = header.state.last_applied;
         let (term, index) = covers.map_or((0, 0), |last| (last.term, last.index));
-        let (cluster, made) = (HEXLOWER.encode(&header.cluster), date(header.wall_ms));
-        let (version, cluster_version, members) =
-            (&header.version, header.cluster_version, header.members);
+        let cluster = HEXLOWER.encode(&header.cluster);
+        let made = date(header.wall_ms);
+        let version = &header.version;
+        let cluster_version = header.cluster_version;
+        let members = header.members;
         Self {
             json: json!({
                 "file": path.display().to_string(),
@@ -67,8 +69,10 @@ impl Summary {
         let backup = open(path)?;
         let table = backup.load().map_err(|error| damaged(path, &error))?;
         let Self { mut json, text } = Self::of_header(path, &backup)?;
-        let (leases, longest_ms) = (table.live_leases(), table.freeze().longest_lease_ms());
-        let (licences, keys) = (count_licences(&table), table.api_keys());
+        let leases = table.live_leases();
+        let longest_ms = table.freeze().longest_lease_ms();
+        let licences = count_licences(&table);
+        let keys = table.api_keys();
         let next_token = table.next_fencing_token();
         json["locks"] = leases.into();
         json["licences"] = licences.into();

@@ -59,7 +59,8 @@ impl<'a> Liveness<'a> {
     pub(super) fn check(&self, voters: &Nodes, stopped: &Nodes) -> Result<(), String> {
         let left = voters.intersection(&self.up);
         let left = left.filter(|id| !stopped.contains(id)).count();
-        let (all, majority) = (voters.len(), voters.len() / 2 + 1);
+        let all = voters.len();
+        let majority = voters.len() / 2 + 1;
         if left >= majority {
             return Ok(());
         }

@@ -52,7 +52,8 @@ struct Operator<'a> {
 
 pub(super) fn run(command: &Command) -> Result<ExitCode, Failure> {
     let common = command.common();
-    let (client, runtime) = (common.connection.client()?, single_threaded()?);
+    let client = common.connection.client()?;
+    let runtime = single_threaded()?;
     let observer = client.clone().with_response_timeout(QUERY_TIMEOUT);
     let views = runtime.block_on(query_all(&observer, true));
     // With nodes of two clusters in --url, the change could go to either cluster.
@@ -288,7 +289,8 @@ fn check_rest(views: &[View], node: u64) -> Result<(), Failure> {
         return Ok(());
     };
     let down: Vec<_> = down.iter().map(|id| views::label(views, *id)).collect();
-    let (node, down) = (views::label(views, node), down.join(" and "));
+    let node = views::label(views, node);
+    let down = down.join(" and ");
     Err(Failure::new(format!(
         "without {node} the other voters would have no majority, because {down} is not up"
     ))

@@ -35,7 +35,8 @@ pub(crate) struct Quorum {
 
 impl fmt::Display for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (agree, voters) = (self.agree, self.voters);
+        let agree = self.agree;
+        let voters = self.voters;
         write!(f, "{agree} of {voters} voting nodes agree on a leader")
     }
 }

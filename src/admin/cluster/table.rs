@@ -62,16 +62,15 @@ pub(super) fn render(views: &[View]) -> String {
         "" => String::new(),
         id => format!("cluster {id}, "),
     };
-    let (table, cluster_version) = (
-        table::render(&HEADER, &rows),
-        mixture::cluster_version(newest),
-    );
+    let table = table::render(&HEADER, &rows);
+    let cluster_version = mixture::cluster_version(newest);
     let id = evermind_process::escape::line(&id);
     format!("{table}\n{health}\n{id}{cluster_version}\n")
 }
 
 fn health(cluster: &ClusterInfo, quorum: &Quorum, are_all_up: bool) -> String {
-    let (up, voters) = (quorum.agree, quorum.voters);
+    let up = quorum.agree;
+    let voters = quorum.voters;
     let Some(spare) = up.checked_sub(quorum.majority) else {
         return format!("unavailable: {up} of {voters} voters have a leader");
     };

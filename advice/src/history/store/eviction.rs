@@ -40,7 +40,10 @@ impl Store {
     /// records. Returns the index of its tenant.
     fn recount(&mut self, slot: u32) -> usize {
         let lock = self.lock(slot);
-        let (index, bytes, open, ended) = (lock.tenant, lock.bytes(), lock.open, lock.ended.len());
+        let index = lock.tenant;
+        let bytes = lock.bytes();
+        let open = lock.open;
+        let ended = lock.ended.len();
         let tenant = &mut self.tenants[index];
         let before = tenant.groups.bytes();
         tenant.groups.remove(&mut self.members, slot);

@@ -56,7 +56,8 @@ impl Seal {
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
         let (&id, sealed) = bytes.split_first_chunk::<NONCE_LEN>()?;
         self.keys.iter().find_map(|key| {
-            let (nonce, mut buffer) = (Nonce::assume_unique_for_key(id), sealed.to_vec());
+            let nonce = Nonce::assume_unique_for_key(id);
+            let mut buffer = sealed.to_vec();
             let contents = key.open_in_place(nonce, Aad::empty(), &mut buffer).ok()?;
             Some((id, contents.to_vec()))
         })

@@ -107,7 +107,8 @@ pub(crate) async fn list<B: Backend>(
     Query(LockQuery { consistency }): Query<LockQuery>,
 ) -> Result<Response<Body>, Problem> {
     let caller = &admitted.caller;
-    let (identity, prefix) = (&caller.identity, prefix_of(caller));
+    let identity = &caller.identity;
+    let prefix = prefix_of(caller);
     check_terms(caller, Permission::Read, prefix)?;
     let permit = state.list_responses.take(identity)?;
     catch_up(&state, consistency).await?;
@@ -141,7 +142,10 @@ pub(crate) async fn list_all<B: Backend>(
     catch_up(&state, query.consistency).await?;
     let following = |after: Option<&_>| state.find_local(|t| t.next_identity_with_waits(after));
     let mut next = (query.identity.clone()).or_else(|| following(query.after.as_ref()));
-    let (mut all, mut edges, mut cursor, began) = (Vec::new(), 0, None, Instant::now());
+    let mut all = Vec::new();
+    let mut edges = 0;
+    let mut cursor = None;
+    let began = Instant::now();
     while let Some(identity) = next.take() {
         let found = search(&state, None, |table| table.deadlocks(&identity, "")).await;
         edges += found.cycles.iter().map(Vec::len).sum::<usize>();

@@ -57,7 +57,8 @@ impl Bootstrap {
                 "the body must be empty, or a backup with the type application/octet-stream",
             ));
         };
-        let (members, has_backup) = (query.members.join(","), backup.is_some());
+        let members = query.members.join(",");
+        let has_backup = backup.is_some();
         let request = BootstrapRequest {
             members: query.members,
             hold_off_ms: query.hold_off_ms,

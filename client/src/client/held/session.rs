@@ -81,9 +81,11 @@ impl Client {
         let id = opened.value.id.clone();
         let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self, ttl), opened.value);
         let (open, dropped) = oneshot::channel();
-        let (client, pending) = (self.for_cleanup(), self.closed.subscribe());
+        let client = self.for_cleanup();
+        let pending = self.closed.subscribe();
         let closed = tokio::spawn({
-            let (lease, id) = (lease.clone(), id.clone());
+            let lease = lease.clone();
+            let id = id.clone();
             async move {
                 // A lost session is not closed early: its holder may need time to stop.
                 let upkeep = async {
@@ -175,7 +177,8 @@ impl Session {
         let max_hold = (request.max_hold_ms).map_or(Duration::MAX, Duration::from_millis);
         let limit = deadline(granted, Duration::ZERO, max_hold).max(grant.deadline());
         let lease = self.lease.of_lock(grant.value.config.key.clone(), limit);
-        let (token, mut reports) = (grant.value.fencing_token, self.reports.clone());
+        let token = grant.value.fencing_token;
+        let mut reports = self.reports.clone();
         reports.borrow_and_update().apply(&lease, token, granted);
         if let Some(loss) = lease.loss() {
             return Err(loss.into());

@@ -162,7 +162,8 @@ impl Accounts {
     /// Returns `true` if the expiry index has a licence or an API key that has expired.
     #[inline]
     pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {
-        let (licence, key) = (self.index.expiries.first(), self.index.key_expiries.first());
+        let licence = self.index.expiries.first();
+        let key = self.index.key_expiries.first();
         licence.is_some_and(|(at, ())| at.0 <= wall_ms)
             || key.is_some_and(|(at, ())| at.0 <= wall_ms)
     }

@@ -81,7 +81,8 @@ impl ClientRecord {
     #[inline]
     pub(super) fn settled_wait(&self) -> Option<(&Resource, &Holder)> {
         let all = &self.operations;
-        let (first, last) = (all.first()?, all.last()?);
+        let first = all.first()?;
+        let last = all.last()?;
         let in_ranges = (self.settled.parts().1.iter())
             .filter_map(|(from, _)| all.iter_from(Bound::Included(from)).next());
         let mut candidates = [first].into_iter().chain(in_ranges).chain([last]);
@@ -91,7 +92,8 @@ impl ClientRecord {
 
     fn drop_settled(&mut self) {
         let operations = Arc::make_mut(&mut self.operations);
-        let (settled, last) = (&self.settled, self.last_sequence);
+        let settled = &self.settled;
+        let last = self.last_sequence;
         operations.retain(|sequence, kept| {
             kept.is_open() || !(*sequence > last || settled.contains(*sequence))
         });

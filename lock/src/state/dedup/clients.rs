@@ -216,7 +216,8 @@ impl Clients {
             .filter(|ms| now_ms.saturating_sub(*ms) <= CLIENT_OPENING_MS)
             .ok_or(Refusal::ClientExpired)?;
         self.remove(client);
-        let (clients, identity) = (&self.index.clients, &client.identity);
+        let clients = &self.index.clients;
+        let identity = &client.identity;
         if clients.own(identity) >= CLIENTS_PER_IDENTITY_MAX
             || !clients.has_room(identity, 1, CLIENTS_MAX)
         {

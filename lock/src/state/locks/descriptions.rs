@@ -40,7 +40,8 @@ impl Descriptions {
         if new.is_empty() {
             return None;
         }
-        let (identity, new_bytes) = (&resource.identity, new.bytes(resource));
+        let identity = &resource.identity;
+        let new_bytes = new.bytes(resource);
         let is_full = !(self.bytes).has_room(identity, new_bytes, DESCRIPTION_BYTES_MAX)
             || self.bytes.own(identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
         is_full.then_some(Limit::Descriptions)

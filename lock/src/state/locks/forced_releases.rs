@@ -54,7 +54,8 @@ impl ForcedReleases {
     }
 
     fn index(&mut self, id: &ClaimId, release: &ForcedRelease) {
-        let (identity, token) = (&id.resource.identity, release.fencing_token);
+        let identity = &id.resource.identity;
+        let token = release.fencing_token;
         self.usage.change(identity, 0, 1);
         (self.ends).insert(identity, release.until_ms, (token, id.clone()));
         if let Some(session) = release.session {
@@ -164,7 +165,8 @@ impl ForcedReleases {
             return;
         }
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
-            let (identity, token) = (&id.resource.identity, release.fencing_token);
+            let identity = &id.resource.identity;
+            let token = release.fencing_token;
             (self.ends).remove(identity, release.until_ms, (token, id.clone()));
             self.usage.change(identity, 1, 0);
             if let Some(session) = release.session {

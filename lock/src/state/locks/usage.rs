@@ -28,7 +28,8 @@ pub(super) struct Usage {
 impl Usage {
     #[inline]
     pub(super) fn of(lock: &Lock, resource: &Resource) -> Self {
-        let (waiters, key_bytes) = (lock.queue.len(), text_bytes(resource.key.as_str().len()));
+        let waiters = lock.queue.len();
+        let key_bytes = text_bytes(resource.key.as_str().len());
         Self {
             leases: lock.grants.count(),
             waiters,
@@ -84,7 +85,8 @@ impl Locks {
         // together, so they count too.
         let new = self.index.grantable.len() + key_count as usize;
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
-        let (own, total) = (own.leases + own.sharing, total.leases + total.sharing);
+        let own = own.leases + own.sharing;
+        let total = total.leases + total.sharing;
         if total + new > LOCKS_MAX {
             Some(Limit::Locks)
         } else if own + new > LOCKS_PER_IDENTITY_MAX {
@@ -179,7 +181,8 @@ mod tests {
     }
 
     fn limit_for(locks: &Locks, tenant: &str) -> Option<Limit> {
-        let (identity, key) = (IdentityId::new(tenant).unwrap(), Key::new("k").unwrap());
+        let identity = IdentityId::new(tenant).unwrap();
+        let key = Key::new("k").unwrap();
         let claim = Claim::exclusive(key.clone(), 1_000);
         locks.grant_limit(&Resource { identity, key }, &claim)
     }

@@ -47,7 +47,9 @@ impl Node {
         after: Option<&Key>,
         size: PageSize,
     ) -> Result<(LocksPage, EventPosition), NodeError> {
-        let (node, owner, prefix) = (self.clone(), identity.clone(), prefix.to_owned());
+        let node = self.clone();
+        let owner = identity.clone();
+        let prefix = prefix.to_owned();
         let after = after.cloned();
         let list = move || {
             let (view, progress) = node.inner.state.replica.table.freeze();

@@ -60,7 +60,8 @@ impl Resources {
             StopReason::Superseded { .. } => Mark::Superseded,
             _ => return reason,
         };
-        let (disk, path) = (Arc::clone(&self.disk), self.dir.path().to_owned());
+        let disk = Arc::clone(&self.disk);
+        let path = self.dir.path().to_owned();
         let written = offload(executor, "mark", move || mark.write(&*disk, &path));
         let error = match timeout(MARK_WITHIN, written).await {
             Ok(Ok(())) if mark == Mark::Removed => return StopReason::SetAside,

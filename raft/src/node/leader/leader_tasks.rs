@@ -214,7 +214,8 @@ impl LeaderTasks {
             return is_applied();
         };
         let members = plan.members.iter().map(|member| {
-            let (name, peer) = (member.name.clone(), member.peer.clone());
+            let name = member.name.clone();
+            let peer = member.peer.clone();
             (member.node, InitialMember { name, peer })
         });
         let newest = self.bootstrap.cluster_version;

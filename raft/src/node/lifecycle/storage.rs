@@ -68,7 +68,8 @@ pub(crate) fn open_dir(
     environment: &Environment,
     lock: Option<DirLock>,
 ) -> Result<DataDir, StartError> {
-    let (disk, path) = (&*environment.disk, &config.data_dir);
+    let disk = &*environment.disk;
+    let path = &config.data_dir;
     let discard_checkpoint = || {
         let aside = environment.tables.set_aside(&DataDir::table_dir(path));
         aside.map(drop)

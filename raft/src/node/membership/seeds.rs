@@ -227,7 +227,8 @@ impl Seeds {
     fn learn(&self, reply: Surveyed) {
         let replica = &self.replica;
         let book = &self.peers.endpoint().addresses;
-        let (node, peer) = (reply.contact.node, &reply.contact.info.peer);
+        let node = reply.contact.node;
+        let peer = &reply.contact.info.peer;
         let members = &reply.survey.members;
         let listed = members.iter().map(|member| (member.node, &member.peer));
         for (node, peer) in std::iter::once((node, peer)).chain(listed) {

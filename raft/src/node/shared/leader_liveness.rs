@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn a_term_of_this_node_is_no_failover() {
         let liveness = LeaderLiveness::default();
-        let (begin, gap) = (Instant::now(), Duration::from_secs(2));
+        let begin = Instant::now();
+        let gap = Duration::from_secs(2);
         liveness.record(append(1, 1, 10), 10, begin);
         assert_eq!(liveness.silence_before(1, begin + gap), None);
         assert_eq!(liveness.silence_before(2, begin + gap), Some(gap));

@@ -23,7 +23,8 @@ const CHECKS_MAX: u32 = 6;
 
 /// Keeps [`Leadership::disk_stalled`] up to date. Sleeps while nothing is written.
 pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: Arc<HistoryStore>) {
-    let (mut log_write, mut peers_write) = (PendingWrite::default(), PendingWrite::default());
+    let mut log_write = PendingWrite::default();
+    let mut peers_write = PendingWrite::default();
     loop {
         if log_write.id.is_none() && peers_write.id.is_none() {
             tokio::select! {

@@ -62,7 +62,8 @@ pub(crate) fn append_body(request: &AppendEntriesRequest<TypeConfig>) -> Vec<u8>
         put_entry(entry, &mut entries);
     }
     let mut out = Vec::with_capacity(entries.len() + 64);
-    let (prev, count) = (request.prev_log_id, request.entries.len());
+    let prev = request.prev_log_id;
+    let count = request.entries.len();
     put_append(0, request, prev, count, &entries, &mut out);
     out
 }

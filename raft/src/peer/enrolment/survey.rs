@@ -72,7 +72,8 @@ pub(crate) async fn survey_all(
     let own = &endpoint.identity;
     let others: BTreeSet<_> = addresses.iter().filter(|a| **a != own.info.peer).collect();
     let results = join_all(others.iter().map(|address| survey(endpoint, address))).await;
-    let (mut replies, mut failures) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut failures = Vec::new();
     let mut starts = BTreeSet::from([own.history.start]);
     for (address, result) in others.into_iter().zip(results) {
         match result {

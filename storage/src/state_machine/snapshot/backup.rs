@@ -192,7 +192,8 @@ impl BackupFile {
     /// unreadable. Blocks. Uses at most 5 % of a CPU core, to avoid slowing a local node.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         let (_, mut reader) = read(&*self.file)?;
-        let (mut throttle, mut records) = (ThreadExecutor.throttle(SLOWDOWN), 0);
+        let mut throttle = ThreadExecutor.throttle(SLOWDOWN);
+        let mut records = 0;
         while reader.next()?.is_some() {
             records += 1;
             if records % VERIFIED_AT_ONCE == 0 {

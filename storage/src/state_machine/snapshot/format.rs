@@ -249,7 +249,8 @@ impl<'a> SnapshotReader<'a> {
         }
         let key = self.part()?;
         let value = self.part()?;
-        let (key, value) = (&self.payload[key], &self.payload[value]);
+        let key = &self.payload[key];
+        let value = &self.payload[value];
         if key == META_RECORD_KEY {
             check_supported(value)?;
         }

@@ -129,7 +129,8 @@ impl SnapshotStore {
             path: self.dir.clone(),
             source,
         };
-        let (mut names, mut obsolete) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut obsolete = Vec::new();
         for name in self.disk.list(&self.dir).map_err(io)? {
             if has_extension(&name, "tmp") {
                 obsolete.push(self.dir.join(&name));
@@ -208,7 +209,8 @@ impl SnapshotStore {
         records: impl Iterator<Item = (RecordKey, Record)>,
         mut throttle: impl FnMut(),
     ) -> io::Result<SnapshotFile> {
-        let (disk, executor) = (Arc::clone(&self.disk), Arc::clone(&self.executor));
+        let disk = Arc::clone(&self.disk);
+        let executor = Arc::clone(&self.executor);
         let temp = TempFile::create(disk, executor, self.temp_path("building"))?;
         let out = FileOutput::new(Arc::clone(&temp.file));
         let mut writer = SnapshotWriter::start(out, SNAPSHOT, &meta)?;

@@ -111,8 +111,10 @@ impl Restore {
             },
             outcome: Some(text("done")),
         };
-        let (disk, executor) = (&environment.disk, &environment.executor);
-        let (disk, executor) = (Arc::clone(disk), Arc::clone(executor));
+        let disk = &environment.disk;
+        let executor = &environment.executor;
+        let disk = Arc::clone(disk);
+        let executor = Arc::clone(executor);
         write_into(disk, executor, dir, self.old, self.new, event).await?;
         tracing::info!(
             token_floor,

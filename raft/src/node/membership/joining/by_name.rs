@@ -67,7 +67,8 @@ fn objection(
         ));
     }
     table.members().find_map(|member| {
-        let (node, peer) = (member.node, &member.info.peer);
+        let node = member.node;
+        let peer = &member.info.peer;
         let recorded = table.member_name(node);
         let is_namesake = recorded == Some(name);
         // A retry comes from a node that has no log, and so was never promoted.

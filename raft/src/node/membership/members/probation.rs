@@ -37,7 +37,8 @@ mod tests {
 
     #[test]
     fn a_downgrade_or_a_lost_member_restarts_the_time() {
-        let (begin, mut probation) = (Instant::now(), Probation::default());
+        let begin = Instant::now();
+        let mut probation = Probation::default();
         let mut at = |seconds, cluster_version, state| {
             let mut member = Member::default();
             member.info.cluster_version = cluster_version;
