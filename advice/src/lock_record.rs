@@ -150,7 +150,9 @@ impl LockRecord {
                 counts.extended += 1;
                 let mut open = self.open.iter_mut();
                 if let Some(open) = open.find(|open| open.fencing_token == token) {
-                    (self.current.gaps).add(now_ms.saturating_sub(open.renewed_ms));
+                    self.current
+                        .gaps
+                        .add(now_ms.saturating_sub(open.renewed_ms));
                     open.renewed_ms = now_ms;
                     open.is_extended = true;
                 }

@@ -62,7 +62,10 @@ pub struct HistoryRecord {
 impl HistoryRecord {
     /// Returns the record's earliest cluster time in ms, which corresponds to `started_at`.
     pub fn started_ms(&self) -> u64 {
-        (self.queued_ms.or(self.granted_ms).or(self.ended_ms)).unwrap_or_default()
+        self.queued_ms
+            .or(self.granted_ms)
+            .or(self.ended_ms)
+            .unwrap_or_default()
     }
 }
 

@@ -95,7 +95,11 @@ fn tip(command: &Command, error: &Error) -> Option<&'static str> {
         return None;
     }
     let word = error.get(ContextKind::InvalidArg)?.to_string();
-    let has = |flag| (command.get_arguments()).any(|argument| argument.get_long() == Some(flag));
+    let has = |flag| {
+        command
+            .get_arguments()
+            .any(|argument| argument.get_long() == Some(flag))
+    };
     let mut tips = TIPS.into_iter();
     if let Some((_, _, tip)) = tips.find(|(words, flag, _)| words.contains(&&*word) && has(*flag)) {
         return Some(tip);

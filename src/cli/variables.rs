@@ -28,7 +28,10 @@ pub(crate) fn check(cli: &Command, matches: &ArgMatches) -> Result<(), Failure> 
     {
         (command, flags) = (subcommand, inner);
     }
-    if !(command.get_arguments()).any(|argument| argument.get_id() == "cluster_context") {
+    if !command
+        .get_arguments()
+        .any(|argument| argument.get_id() == "cluster_context")
+    {
         return Ok(());
     }
     let is_selected = flags.contains_id("cluster_context")

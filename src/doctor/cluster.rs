@@ -64,7 +64,8 @@ pub(super) async fn check(connection: &StatusConnection, is_node: bool) -> Vec<F
         findings.push(names(newest, is_node).await);
     }
     findings.extend(clocks(&client).await);
-    let mut silent: Vec<_> = (views.into_iter())
+    let mut silent: Vec<_> = views
+        .into_iter()
         .filter_map(|view| silent(view, is_operator))
         .collect();
     silent.dedup_by(|one, other| one.message == other.message);

@@ -203,9 +203,11 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
 }
 
 pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Found, Error> {
-    let evict = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
-        client.evict_waiter(lock, args.ticket).await
-    });
+    let evict = args
+        .target
+        .force(client, Applies::ToAnyLock, async |client, lock| {
+            client.evict_waiter(lock, args.ticket).await
+        });
     progress::wait_for(client, NO_RESPONSE_YET, evict).await?;
     let output = Output {
         json: r#"{"evicted":true}"#.to_owned(),
@@ -215,9 +217,11 @@ pub(super) async fn evict(client: &Client, args: &Evict) -> Result<Found, Error>
 }
 
 pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Error> {
-    let change = (args.target).force(client, Applies::ToAnyLock, async |client, lock| {
-        client.set_limit(lock, args.limit).await
-    });
+    let change = args
+        .target
+        .force(client, Applies::ToAnyLock, async |client, lock| {
+            client.set_limit(lock, args.limit).await
+        });
     let response = progress::wait_for(client, NO_RESPONSE_YET, change).await?;
     let key = &args.target.key;
     let permits = response.value.permits_in_use;

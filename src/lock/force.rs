@@ -100,7 +100,10 @@ fn only_token(lock: &LockInfo) -> Result<u64, Failure> {
 /// Describes the grant with this fencing token. `lock` is `None` if it could not be read.
 fn describe(key: &str, token: u64, lock: Option<&LockInfo>) -> String {
     let grant = lock.and_then(|lock| {
-        let holder = (lock.holders.iter()).find(|holder| holder.fencing_token == token);
+        let holder = lock
+            .holders
+            .iter()
+            .find(|holder| holder.fencing_token == token);
         let holder = holder.map(|holder| (&holder.owner, holder.held_for_ms));
         let oldest = (lock.fencing_token == token).then_some((&lock.owner, lock.held_for_ms));
         Some((holder.or(oldest)?, lock.waiting))

@@ -136,7 +136,10 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
     let number = match (event.fencing_token, event.ticket) {
         (Some(token), _) => format!("token {token}"),
         (None, Some(ticket)) => format!("ticket {ticket}"),
-        (None, None) => (event.share.limit).map_or_else(String::new, |n| format!("limit {n}")),
+        (None, None) => event
+            .share
+            .limit
+            .map_or_else(String::new, |n| format!("limit {n}")),
     };
     let reason = reason
         .as_ref()

@@ -56,7 +56,9 @@ pub(super) struct Gaps(Vec<Gap>);
 impl Gaps {
     /// Returns the index of the gap that covers `gap`, or else the index at which to insert it.
     fn find(&self, gap: &Gap) -> Result<usize, usize> {
-        let after = (self.0).partition_point(|other| other.prefix() <= gap.prefix());
+        let after = self
+            .0
+            .partition_point(|other| other.prefix() <= gap.prefix());
         let before = after.checked_sub(1);
         let covering = before.filter(|at| gap.prefix().starts_with(self.0[*at].prefix()));
         covering.ok_or(after)

@@ -44,7 +44,8 @@ impl Lock {
             self.evict_oldest();
         } else if len == self.ended.capacity() {
             // Most locks have one record, and the default growth would allocate four.
-            (self.ended).reserve_exact((len / 2 + 1).min(ENDED_PER_LOCK_MAX - len));
+            self.ended
+                .reserve_exact((len / 2 + 1).min(ENDED_PER_LOCK_MAX - len));
         }
         self.owner_bytes += record.owner_bytes();
         self.ended.push_back(record);

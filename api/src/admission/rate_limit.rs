@@ -108,7 +108,9 @@ pub(crate) struct LicenceRate {
 
 impl LicenceRate {
     pub(crate) fn new(per_second: NonZeroU32) -> Self {
-        let keeping = (per_second.saturating_mul(KEEP_FACTOR)).max(KEEP_PER_SECOND_MIN);
+        let keeping = per_second
+            .saturating_mul(KEEP_FACTOR)
+            .max(KEEP_PER_SECOND_MIN);
         let batches = keeping.saturating_add(per_second.get());
         Self {
             requests: Rate::new(per_second, "licence", LICENCES_MAX),

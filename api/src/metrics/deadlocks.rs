@@ -64,7 +64,9 @@ impl Rounds {
     /// Returns the deadlocks and the incomplete searches, from each tenant's newest result.
     fn totals(&self) -> (usize, usize) {
         let from = self.last().map_or(Bound::Unbounded, Bound::Excluded);
-        let older = (self.previous).range::<IdentityId, _>((from, Bound::Unbounded));
+        let older = self
+            .previous
+            .range::<IdentityId, _>((from, Bound::Unbounded));
         let results = self.current.iter().chain(older);
         results.fold((0, 0), |(all, incomplete), (_, (count, is_complete))| {
             (all + count, incomplete + usize::from(!is_complete))

@@ -15,10 +15,10 @@ use crate::request::state::AppState;
 
 pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     let mut page = Page::default();
-    (state
+    state
         .deadlocks
-        .write(&state.backend, &state.time_budget, &mut page))
-    .await;
+        .write(&state.backend, &state.time_budget, &mut page)
+        .await;
     let status = state.backend.status();
     write_cluster(
         &mut page,

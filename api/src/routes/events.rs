@@ -176,7 +176,7 @@ async fn answer<B: Backend>(
         let permit = state.list_responses.take(identity)?;
         // An exact match sorts before all longer keys with this prefix.
         let size = PageSize::snapshot(if query.is_exact { 1 } else { usize::MAX });
-        let snapshot = (state.backend).list(
+        let snapshot = state.backend.list(
             Consistency::Linearizable,
             identity,
             &query.prefix,
@@ -192,7 +192,8 @@ async fn answer<B: Backend>(
                 ..Facts::default()
             }));
         }
-        (page.locks).retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
+        page.locks
+            .retain(|lock| !query.is_exact || lock.key.as_str() == query.prefix);
         (locks, after) = (Some(Snapshot::new(page.locks, permit)), Some(position));
     }
     let filter = EventFilter {
@@ -316,7 +317,8 @@ impl<B: Backend> Feed<B> {
     }
 
     fn read(&mut self) -> Result<EventBatch, EventsLost> {
-        (self.subscription).read(|change| self.query.has(&kind(change)))
+        self.subscription
+            .read(|change| self.query.has(&kind(change)))
     }
 
     /// Returns `true` if the node has had no leader for so long that the client should resume on

@@ -143,7 +143,9 @@ pub(crate) async fn locks<B: Backend>(
     check_terms(caller, Permission::Read, &prefix)?;
     let permit = state.list_responses.take(&caller.identity)?;
     let size = PageSize::listing(limit);
-    let read = (state.backend).list(consistency, &caller.identity, &prefix, after.as_ref(), size);
+    let read = state
+        .backend
+        .list(consistency, &caller.identity, &prefix, after.as_ref(), size);
     let (page, _) = respond::read(state.limits.answer_margin, read).await?;
     // Check the API key again after the listing, so that it never sees state after its deletion.
     check_key(&state, caller.id)?;

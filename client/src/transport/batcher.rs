@@ -141,7 +141,11 @@ impl Batcher {
     }
 
     fn prefers_single(&self, call: &Call) -> bool {
-        call.is_hedge || (self.paused_until.lock()).is_some_and(|until| Moment::now() < until)
+        call.is_hedge
+            || self
+                .paused_until
+                .lock()
+                .is_some_and(|until| Moment::now() < until)
     }
 
     fn queue(&self, op: BatchOp) -> &Arc<CallQueue<Entry>> {
@@ -206,7 +210,10 @@ impl Batcher {
 
 fn can_batch(op: BatchOp, call: &Call, pinned: Option<&Arc<Pinned>>) -> bool {
     (op != BatchOp::Acquire || pinned.is_some())
-        && (call.body.as_ref()).is_some_and(|body| body.len() <= CALL_BYTES_MAX)
+        && call
+            .body
+            .as_ref()
+            .is_some_and(|body| body.len() <= CALL_BYTES_MAX)
         && !call.operation.as_ref().is_some_and(|it| it.is_queued())
 }
 

@@ -49,7 +49,8 @@ impl KnownCluster {
     /// Returns `true` if a stream from the cluster `from` must be discarded, because the client
     /// belongs to another cluster by now.
     pub(crate) fn has_left(&self, from: Option<ClusterIdentity>) -> bool {
-        (from.zip(self.identity())).is_some_and(|(from, known)| from.id != known.id)
+        from.zip(self.identity())
+            .is_some_and(|(from, known)| from.id != known.id)
     }
 }
 

@@ -40,7 +40,9 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
                 let session = Session::new(identity, command.caller, ttl_ms, description, now_ms);
                 let outcome = open(t, &caller, id, session)?;
                 if let Some(slot) = slot {
-                    (t.state.requests).keep(slot, Answer::SessionOpened(id), now_ms);
+                    t.state
+                        .requests
+                        .keep(slot, Answer::SessionOpened(id), now_ms);
                 }
                 Ok(outcome)
             }
@@ -60,11 +62,16 @@ pub(super) fn run(t: &mut Transition<'_>, command: SessionCommand) -> Result<Out
             let ttl_ms = session?.ttl_ms;
             crate::mutant!(KeepAliveNotApplied, one in 2: return Ok(opened(t, ttl_ms)));
             let ends_ms = now_ms.saturating_add(ttl_ms);
-            (t.state.sessions).change(id, |session| session.ends_ms = ends_ms);
+            t.state
+                .sessions
+                .change(id, |session| session.ends_ms = ends_ms);
             Ok(opened(t, ends_ms - now_ms))
         }
         SessionStep::Close => {
-            (t.state.sessions.live(id, &caller.identity, now_ms)).ok_or(NOT_FOUND)?;
+            t.state
+                .sessions
+                .live(id, &caller.identity, now_ms)
+                .ok_or(NOT_FOUND)?;
             close(t, id, false);
             Ok(Outcome::Done)
         }
@@ -97,7 +104,9 @@ pub(super) fn force_close(t: &mut Transition<'_>, command: CloseSession) -> Resu
 fn close(t: &mut Transition<'_>, id: SessionId, is_forced: bool) {
     // A session's last ms precedes its end, so it cannot end at cluster time 0.
     let closed = Some((t.now_ms().max(1), is_forced));
-    (t.state.sessions).change(id, |session| session.closed = closed);
+    t.state
+        .sessions
+        .change(id, |session| session.closed = closed);
 }
 
 fn open(

@@ -109,7 +109,8 @@ impl Session {
     /// Returns the cluster time from which the session counts as closed or expired, in ms.
     pub(crate) fn over_ms(&self) -> u64 {
         crate::mutant!(SessionExpiresEarly: if self.closed.is_none() { return self.ends_ms - self.ttl_ms / 2 });
-        (self.closed).map_or(self.ends_ms.saturating_add(1), |(closed_ms, _)| closed_ms)
+        self.closed
+            .map_or(self.ends_ms.saturating_add(1), |(closed_ms, _)| closed_ms)
     }
 
     /// Returns the reason why the session ends at [`Self::over_ms`].

@@ -52,7 +52,9 @@ impl Caller {
     pub(crate) fn check_keys(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
         match (&self.prefix, keys) {
             (Some(prefix), Some(keys))
-                if !(keys.iter()).all(|key| key.as_str().starts_with(prefix.as_str())) =>
+                if !keys
+                    .iter()
+                    .all(|key| key.as_str().starts_with(prefix.as_str())) =>
             {
                 Err(Refusal::Forbidden(Missing::Prefix))
             }

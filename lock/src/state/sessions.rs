@@ -52,7 +52,8 @@ fn last_ms(session: &Session) -> u64 {
 impl Index {
     fn add(&mut self, id: SessionId, session: &Session) {
         self.count(session, 0, 1);
-        (self.by_number).insert((session.identity.clone(), session.number), id);
+        self.by_number
+            .insert((session.identity.clone(), session.number), id);
         self.schedule(id, session);
     }
 
@@ -73,7 +74,8 @@ impl Index {
         let bytes = session.description.text_bytes();
         self.of_identity.change(identity, removed, added);
         self.of_api_key.change(&session.api_key, removed, added);
-        (self.text_bytes).change(identity, removed * bytes, added * bytes);
+        self.text_bytes
+            .change(identity, removed * bytes, added * bytes);
     }
 }
 
@@ -169,7 +171,10 @@ impl Sessions {
         let bytes = new.description.text_bytes();
         if left == 0
             || !index.of_identity.has_room(identity, 1, SESSIONS_MAX)
-            || bytes > 0 && !(index.text_bytes).has_room(identity, bytes, SESSION_TEXT_BYTES_MAX)
+            || bytes > 0
+                && !index
+                    .text_bytes
+                    .has_room(identity, bytes, SESSION_TEXT_BYTES_MAX)
         {
             Some(Limit::Sessions)
         } else if has_prefix && index.of_api_key.own(&new.api_key) >= left {
@@ -199,7 +204,9 @@ impl Sessions {
         let session = self.records.remove(&id)?;
         self.index.unschedule(id, &session);
         self.index.count(&session, 1, 0);
-        (self.index.by_number).remove(&(session.identity.clone(), session.number));
+        self.index
+            .by_number
+            .remove(&(session.identity.clone(), session.number));
         self.changed.insert(id);
         Some(session)
     }
@@ -218,7 +225,11 @@ impl Sessions {
         from: SessionClaim,
     ) -> impl Iterator<Item = (&Resource, u64)> {
         let kind = std::mem::discriminant(&from);
-        let claims = (self.index.claims.get(&id)).map(|claims| claims.all.range(from..));
+        let claims = self
+            .index
+            .claims
+            .get(&id)
+            .map(|claims| claims.all.range(from..));
         let claims = claims.into_iter().flatten();
         let of_kind = claims.take_while(move |claim| std::mem::discriminant(*claim) == kind);
         of_kind.map(|claim| match claim {
@@ -278,7 +289,7 @@ impl Sessions {
             "two sessions have the same number"
         );
         ensure!(
-            (self.index.claims.iter()).all(|(id, claims)| {
+            self.index.claims.iter().all(|(id, claims)| {
                 claims.all.len() <= CLAIMS_PER_SESSION_MAX && self.records.get(id).is_some()
             }),
             "a session has too many locks, or a lock refers to a deleted session"

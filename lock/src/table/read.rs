@@ -276,7 +276,10 @@ impl LockTable {
     /// Returns `true` if the name is pending, or belongs to a member that is not leaving.
     pub fn is_admitted(&self, name: &NodeName) -> bool {
         let cluster = &self.state.cluster;
-        (cluster.roster().admitted_role(cluster.members(), name)).is_some()
+        cluster
+            .roster()
+            .admitted_role(cluster.members(), name)
+            .is_some()
     }
 
     /// Returns the first fencing token since the bootstrap or the last restore; 0 if the cluster

@@ -56,7 +56,9 @@ impl State {
         let index = &self.locks.index;
         let now_ms = self.now_ms;
         let max = TURNS_PER_ROUND_MAX;
-        (index.grantable.due_groups(u64::MAX, max))
+        index
+            .grantable
+            .due_groups(u64::MAX, max)
             .chain(index.waits.due_groups(now_ms, max))
             .chain(index.contended.due_groups(now_ms, max))
             .chain(self.sessions.index.urgent.due_groups(now_ms, max))
@@ -85,17 +87,17 @@ impl State {
     /// Returns the tenants with any overdue grant or expiry. May contain duplicates.
     fn due_identities(&self) -> Vec<IdentityId> {
         let index = &self.locks.index;
-        let routine = (self
+        let routine = self
             .sessions
             .index
             .ends
-            .due_groups(self.now_ms, TURNS_PER_ROUND_MAX))
-        .chain(index.tickets.due_groups(self.now_ms, TURNS_PER_ROUND_MAX))
-        .chain(
-            index
-                .uncontended
-                .due_groups(self.now_ms, TURNS_PER_ROUND_MAX),
-        );
+            .due_groups(self.now_ms, TURNS_PER_ROUND_MAX)
+            .chain(index.tickets.due_groups(self.now_ms, TURNS_PER_ROUND_MAX))
+            .chain(
+                index
+                    .uncontended
+                    .due_groups(self.now_ms, TURNS_PER_ROUND_MAX),
+            );
         let mut identities = self.urgent_identities();
         identities.extend(routine.cloned());
         identities
@@ -251,7 +253,11 @@ impl Transition<'_> {
         let ends = &self.state.sessions.index.ends;
         let now_ms = self.now_ms();
         ends.due(None, now_ms)?;
-        let identities = || (ends.due_groups(now_ms, TURNS_PER_ROUND_MAX).cloned()).collect();
+        let identities = || {
+            ends.due_groups(now_ms, TURNS_PER_ROUND_MAX)
+                .cloned()
+                .collect()
+        };
         round.next(self.log_index, identities, |id| {
             Some(*ends.due(Some(id), now_ms)?.2)
         })

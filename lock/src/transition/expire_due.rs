@@ -135,7 +135,10 @@ impl Transition<'_> {
         let Some(lock) = lock.filter(|_| state.has_over_session(Some(&resource.identity))) else {
             return;
         };
-        let over = (lock.grants.iter()).filter(|grant| state.end_ms(lock, grant) < state.now_ms);
+        let over = lock
+            .grants
+            .iter()
+            .filter(|grant| state.end_ms(lock, grant) < state.now_ms);
         let tokens: Vec<_> = over.map(|grant| grant.fencing_token).collect();
         for token in tokens {
             if !self.clean_grant(resource, token) {

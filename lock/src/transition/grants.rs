@@ -119,7 +119,7 @@ impl Transition<'_> {
     ) -> Option<Granted> {
         let mut answer = None;
         while self.budget > 0
-            && let Some(ticket) = (self.state.locks.get(resource)).and_then(Lock::grantable)
+            && let Some(ticket) = self.state.locks.get(resource).and_then(Lock::grantable)
         {
             let lead = self.state.locks.lead_of_wait(resource, ticket);
             let resource = lead.as_ref().unwrap_or(resource);
@@ -165,7 +165,9 @@ impl Transition<'_> {
         let is_held = |lock| state.shown(lock).is_some();
         state.locks.waiter(lead, ticket).is_some_and(|waiter| {
             waiter.ends_ms() < state.now_ms
-                && (lead.each(waiter.keys())).any(|key| state.locks.get(&key).is_some_and(is_held))
+                && lead
+                    .each(waiter.keys())
+                    .any(|key| state.locks.get(&key).is_some_and(is_held))
         })
     }
 
@@ -186,7 +188,9 @@ impl Transition<'_> {
 
         // 1. Detached requests whose nodes may still return are answered too. The others have lost
         //    their position: if a client is there after all, its node resumes the wait.
-        let (lost, returning): (Vec<_>, Vec<_>) = (waiter.detached.iter())
+        let (lost, returning): (Vec<_>, Vec<_>) = waiter
+            .detached
+            .iter()
             .partition(|request| self.state.node_records.is_lost(request.operation, now_ms));
 
         // 2. If one request alone is answered, the lock is released if its client disconnects

@@ -81,7 +81,9 @@ impl Transition<'_> {
         };
         let requests_max = queue.len() * 2 * ATTACHMENTS_PER_WAITER_MAX;
         let is_revoked = revocations.bulk_lookup(requests_max, locks.records().hash_key());
-        let above = (queue.iter()).filter(|waiter| waiter.mode().permits() > limit);
+        let above = queue
+            .iter()
+            .filter(|waiter| waiter.mode().permits() > limit);
         above
             .filter(|w| self.has_timed_out(w) || !self.is_waiter_valid(w, &is_revoked))
             .map(|waiter| waiter.ticket)

@@ -256,7 +256,7 @@ impl Transition<'_> {
         }
         let (_, token) = lock.grants.first_end()?;
         let grant = lock.grants.with_token(token)?;
-        let left_ms = (self.state.end_ms(lock, grant)).checked_sub(self.now_ms())?;
+        let left_ms = self.state.end_ms(lock, grant).checked_sub(self.now_ms())?;
         Some((token, left_ms))
     }
 }

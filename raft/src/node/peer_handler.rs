@@ -232,7 +232,9 @@ impl PeerHandler for Handler {
                 self.state.leadership.in_doubt.notify_one();
                 return Err(self.not_leader());
             };
-            (self.state.commit_notices).hurry(entry.index, |node| node == from);
+            self.state
+                .commit_notices
+                .hurry(entry.index, |node| node == from);
             Ok(entry)
         })
     }

@@ -188,7 +188,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
             Err(reason) => return self.refuse(reason).await,
         };
         if proved != secret.map(Secret::first)
-            && (self.endpoint.log_throttle).allow(theirs.node, "second secret")
+            && self
+                .endpoint
+                .log_throttle
+                .allow(theirs.node, "second secret")
         {
             let node = theirs.node;
             tracing::info!(
@@ -256,7 +259,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
         }
         let is_member = theirs.purpose != Purpose::Enrol;
         let contact = Contact {
-            certificate: (self.session.as_ref()).map(|session| session.certificate.clone()),
+            certificate: self
+                .session
+                .as_ref()
+                .map(|session| session.certificate.clone()),
             ..theirs.into_contact()
         };
         if is_member {

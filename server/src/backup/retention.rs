@@ -70,7 +70,9 @@ impl Retention<'_> {
             )));
         };
         // Unreadable files are skipped below, which must not hide that no file can be read.
-        (store.header(new)?).map_err(|error| Failure::new(error.to_string()))?;
+        store
+            .header(new)?
+            .map_err(|error| Failure::new(error.to_string()))?;
         let mut old = Vec::new();
         for file in &others {
             if let Some(header) = self.own_header(store, file)? {

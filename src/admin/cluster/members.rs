@@ -216,7 +216,12 @@ impl Operator<'_> {
                 self.change(id, role, force, timeout).await?;
                 // During a replacement, another member has the name.
                 let mut left = select::name_of(&cluster, id);
-                left.retain(|name| (cluster.members.iter()).all(|m| m.id == id || m.name != *name));
+                left.retain(|name| {
+                    cluster
+                        .members
+                        .iter()
+                        .all(|m| m.id == id || m.name != *name)
+                });
                 context::update(self.context, &[], &context::vacated(&cluster, &left))?;
                 return Ok(format!("{} has left the cluster", self.label(id)));
             }

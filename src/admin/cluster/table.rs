@@ -100,7 +100,9 @@ fn role(member: &MemberInfo, cluster: &ClusterInfo) -> &'static str {
 fn state(member: &MemberInfo, views: &[View], quorum: Option<&Quorum>) -> &'static str {
     let own = views::known(views).find(|info| info.id == member.id);
     let leader = views::of_leader(views).map(|response| &response.value);
-    let is_heard = (member.silence_ms).is_some_and(|ms| u128::from(ms) < SILENCE_MAX.as_millis());
+    let is_heard = member
+        .silence_ms
+        .is_some_and(|ms| u128::from(ms) < SILENCE_MAX.as_millis());
     let is_lagging = is_heard && !follows(member, SILENCE_MAX);
     let is_missing = quorum.is_some_and(|quorum| quorum.missing.contains(&member.id));
     match own {

@@ -48,7 +48,9 @@ impl Store {
         let before = tenant.groups.bytes();
         tenant.groups.remove(&mut self.members, slot);
         if open + ended > 0 {
-            (tenant.groups).add(&mut self.members, slot, tier(open, ended), bytes);
+            tenant
+                .groups
+                .add(&mut self.members, slot, tier(open, ended), bytes);
         } else if let Some(lock) = self.locks[slot as usize].take() {
             tenant.gaps.add(lock.key.as_str(), lock.complete_ms);
             self.slots.remove(&lock.hash);

@@ -62,7 +62,12 @@ async fn check_removal<B: Backend>(
     force: bool,
 ) -> Result<(), Problem> {
     let status = backend.status().cluster;
-    let members = || (status.members.iter()).filter(|member| member.name.as_ref() == Some(name));
+    let members = || {
+        status
+            .members
+            .iter()
+            .filter(|member| member.name.as_ref() == Some(name))
+    };
     let nodes: Vec<_> = members().map(|member| member.id).collect();
     for node in &nodes {
         if let Some(old) = status

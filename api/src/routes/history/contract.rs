@@ -96,7 +96,9 @@ pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now_ms: u64) -> Hist
         cluster_ms: now_ms.max(page.wall_times.last_ms()),
         complete_since_ms: page.complete_since_ms,
         complete_since: date(page.complete_since_ms),
-        cursor: (page.next).map(|next| format!("{events}.{}.{}", next.stamp, next.rank)),
+        cursor: page
+            .next
+            .map(|next| format!("{events}.{}.{}", next.stamp, next.rank)),
         event_cursor: events,
     }
 }

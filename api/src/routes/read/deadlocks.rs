@@ -141,7 +141,10 @@ pub(crate) async fn list_all<B: Backend>(
     let permit = state.list_responses.take(None)?;
     catch_up(&state, query.consistency).await?;
     let following = |after: Option<&_>| state.find_local(|t| t.next_identity_with_waits(after));
-    let mut next = (query.identity.clone()).or_else(|| following(query.after.as_ref()));
+    let mut next = query
+        .identity
+        .clone()
+        .or_else(|| following(query.after.as_ref()));
     let mut all = Vec::new();
     let mut edges = 0;
     let mut cursor = None;
@@ -181,7 +184,10 @@ async fn search<B: Backend, T>(
 
 fn page(all: &[(Option<IdentityId>, table::Deadlocks)], cursor: Option<String>) -> DeadlocksPage {
     let deadlocks = all.iter().flat_map(|(identity, found)| {
-        (found.cycles.iter()).map(|cycle| deadlock(cycle, identity.as_ref()))
+        found
+            .cycles
+            .iter()
+            .map(|cycle| deadlock(cycle, identity.as_ref()))
     });
     DeadlocksPage {
         deadlocks: deadlocks.collect(),

@@ -101,10 +101,10 @@ async fn summaries<B: Backend>(
     for first in (0..count).step_by(SUMMARIES_AT_ONCE) {
         let places = first..count.min(first + SUMMARIES_AT_ONCE);
         let found = places.filter_map(|place| statistics.summary(place, identity, prefix, now_ms));
-        (state
+        state
             .time_budget
-            .run(Some(identity), || locks.extend(found)))
-        .await;
+            .run(Some(identity), || locks.extend(found))
+            .await;
     }
     (since_ms, locks)
 }

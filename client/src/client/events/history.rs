@@ -46,7 +46,11 @@ impl Client {
         let ms = |last: Duration| u64::try_from(last.as_millis()).unwrap_or(u64::MAX);
         path.extend(query.last.map(|last| format!("&last={}", ms(last))));
         path.extend(query.limit.map(|limit| format!("&limit={limit}")));
-        path.extend((query.cursor).map(|cursor| format!("&cursor={}", encode(cursor))));
+        path.extend(
+            query
+                .cursor
+                .map(|cursor| format!("&cursor={}", encode(cursor))),
+        );
         self.read(path).await
     }
 }

@@ -174,7 +174,9 @@ impl Session {
             0 => began,
             waited_ms => deadline(grant.sent, Duration::from_millis(waited_ms), Duration::ZERO),
         };
-        let max_hold = (request.max_hold_ms).map_or(Duration::MAX, Duration::from_millis);
+        let max_hold = request
+            .max_hold_ms
+            .map_or(Duration::MAX, Duration::from_millis);
         let limit = deadline(granted, Duration::ZERO, max_hold).max(grant.deadline());
         let lease = self.lease.of_lock(grant.value.config.key.clone(), limit);
         let token = grant.value.fencing_token;

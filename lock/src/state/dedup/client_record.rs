@@ -83,7 +83,11 @@ impl ClientRecord {
         let all = &self.operations;
         let first = all.first()?;
         let last = all.last()?;
-        let in_ranges = (self.settled.parts().1.iter())
+        let in_ranges = self
+            .settled
+            .parts()
+            .1
+            .iter()
             .filter_map(|(from, _)| all.iter_from(Bound::Included(from)).next());
         let mut candidates = [first].into_iter().chain(in_ranges).chain([last]);
         let (_, kept) = candidates.find(|(sequence, _)| self.is_settled(**sequence))?;

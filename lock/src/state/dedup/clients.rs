@@ -135,7 +135,10 @@ impl Clients {
     pub(super) fn is_settled_wait(&self, client: &ClientKey, sequence: u64) -> bool {
         // The index is small, whereas each record is a cache miss.
         self.index.with_settled_waits.contains(client)
-            && (self.records.get(client)).is_some_and(|record| record.is_settled(sequence))
+            && self
+                .records
+                .get(client)
+                .is_some_and(|record| record.is_settled(sequence))
     }
 
     /// Returns the lock and holder id of the first waiting acquire that its client has abandoned.

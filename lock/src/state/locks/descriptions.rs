@@ -42,7 +42,9 @@ impl Descriptions {
         }
         let identity = &resource.identity;
         let new_bytes = new.bytes(resource);
-        let is_full = !(self.bytes).has_room(identity, new_bytes, DESCRIPTION_BYTES_MAX)
+        let is_full = !self
+            .bytes
+            .has_room(identity, new_bytes, DESCRIPTION_BYTES_MAX)
             || self.bytes.own(identity) + new_bytes > DESCRIPTION_BYTES_PER_IDENTITY_MAX;
         is_full.then_some(Limit::Descriptions)
     }

@@ -57,7 +57,8 @@ impl ForcedReleases {
         let identity = &id.resource.identity;
         let token = release.fencing_token;
         self.usage.change(identity, 0, 1);
-        (self.ends).insert(identity, release.until_ms, (token, id.clone()));
+        self.ends
+            .insert(identity, release.until_ms, (token, id.clone()));
         if let Some(session) = release.session {
             self.of_session.insert((session, token), id.clone());
         }
@@ -167,7 +168,8 @@ impl ForcedReleases {
         if let Some(release) = Arc::make_mut(&mut self.records).remove(id) {
             let identity = &id.resource.identity;
             let token = release.fencing_token;
-            (self.ends).remove(identity, release.until_ms, (token, id.clone()));
+            self.ends
+                .remove(identity, release.until_ms, (token, id.clone()));
             self.usage.change(identity, 1, 0);
             if let Some(session) = release.session {
                 self.of_session.remove(&(session, token));

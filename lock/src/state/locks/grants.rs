@@ -148,7 +148,8 @@ impl Grants {
 
     /// Returns `true` if the shared waiter with this ticket may overtake exclusive waiters.
     pub(super) fn is_in_phase(&self, ticket: u64) -> bool {
-        (self.holders()).is_some_and(|holders| holders.is_in_phase(ticket))
+        self.holders()
+            .is_some_and(|holders| holders.is_in_phase(ticket))
     }
 
     /// Returns the grant to release if the client of this acquire request disconnects.

@@ -47,8 +47,15 @@ impl Indexed {
         // calling it here costs an expiry 5 % more instructions (`cargo xtask counts`).
         let first = lock.queue.first_attached();
         // A multi-key grant is indexed under its first key, and under each key that has a waiter.
-        let leads = || (lock.grants.keys()).is_none_or(|keys| keys.is_led_by(resource));
-        let lease = (lock.grants.first_end()).filter(|_| first.is_some() || leads());
+        let leads = || {
+            lock.grants
+                .keys()
+                .is_none_or(|keys| keys.is_led_by(resource))
+        };
+        let lease = lock
+            .grants
+            .first_end()
+            .filter(|_| first.is_some() || leads());
         let grantable = first.and_then(|first| lock.grantable_of(first));
         Self {
             lease: lease.map(|at| (at, first.is_some())),
@@ -77,7 +84,9 @@ impl Index {
         let mut index = Self::default();
         for (resource, lock) in locks.iter() {
             let usage = Usage::of(lock, resource);
-            (index.usages).change(&resource.identity, Usage::default(), usage);
+            index
+                .usages
+                .change(&resource.identity, Usage::default(), usage);
             let leading = lock.queue.iter().filter(|waiter| waiter.leads(resource));
             for waiter in leading {
                 index.multi_key += usize::from(waiter.keys().is_some());
@@ -141,7 +150,8 @@ impl Index {
         ticket: u64,
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
-        (self.waits).insert(&resource.identity, ends_ms, (ticket, resource.key.clone()));
+        self.waits
+            .insert(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
             self.tickets.insert(
                 &resource.identity,
@@ -157,7 +167,8 @@ impl Index {
         ticket: u64,
         (ends_ms, ticket_expires_ms): WaiterDeadlines,
     ) {
-        (self.waits).remove(&resource.identity, ends_ms, (ticket, resource.key.clone()));
+        self.waits
+            .remove(&resource.identity, ends_ms, (ticket, resource.key.clone()));
         if let Some(expires_ms) = ticket_expires_ms {
             self.tickets
                 .remove(&resource.identity, (expires_ms, ticket));

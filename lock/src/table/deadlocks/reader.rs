@@ -87,7 +87,10 @@ impl<'a> Reader<'a> {
             kinds.any(|kind| self.claims(*id, kind, &self.first).next().is_some())
         };
         let urgent = self.state.sessions.index.urgent.items(self.identity);
-        (urgent.copied().filter(|id| self.has_waits(*id))).filter(holds)
+        urgent
+            .copied()
+            .filter(|id| self.has_waits(*id))
+            .filter(holds)
     }
 
     /// Returns a session's claims of one kind, from the lock `from` to the end of the prefix.
@@ -151,7 +154,10 @@ impl<'a> Reader<'a> {
             let is_open = |id| state.sessions.over_ms(id) > state.now_ms;
             waiter.ends_ms() >= state.now_ms
                 && waiter.session().is_none_or(is_open)
-                && (waiter.attached.iter()).any(|request| state.is_connected(request))
+                && waiter
+                    .attached
+                    .iter()
+                    .any(|request| state.is_connected(request))
         })
     }
 
@@ -218,7 +224,9 @@ impl<'a> Reader<'a> {
         Party {
             kind,
             age_ms,
-            session: (options.session).and_then(|id| Some(sessions.get(&id)?.number)),
+            session: options
+                .session
+                .and_then(|id| Some(sessions.get(&id)?.number)),
             owner: description.and_then(|description| description.owner.clone()),
             mode: options.mode,
         }

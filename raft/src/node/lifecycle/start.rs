@@ -195,7 +195,9 @@ fn node_state(
     let (state, queue) = NodeState::new(dir.node(), dir.incarnation(), clocks, table, addresses);
     state.replica.statistics.expect_failover(timing.failover);
     let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
-    (state.directory).hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
+    state
+        .directory
+        .hear_names(planned.filter_map(|m| Some((m.node, m.name.clone()?))));
     (state, queue)
 }
 

@@ -293,7 +293,9 @@ impl Leader<'_> {
             live: with_me(progress.live()),
             ready: with_me(progress.kept_up_for(timing.promotion, now)),
             lost: progress.silent_for(timing.lost),
-            dead: (self.terms.replace_dead_after)
+            dead: self
+                .terms
+                .replace_dead_after
                 .map(|time| progress.silent_for(time))
                 .unwrap_or_default(),
             busy,

@@ -30,7 +30,8 @@ pub(crate) fn describe(replica: &Replica, own: &LocalMember) -> Survey {
         cluster: Some(own.cluster),
         first_token: first_token(table, own),
         admitted: table.admitted_names().into_iter().collect(),
-        members: (table.members())
+        members: table
+            .members()
             .map(|member| SurveyedMember {
                 node: member.node,
                 name: table.member_name(member.node).cloned(),

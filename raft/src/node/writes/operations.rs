@@ -233,7 +233,9 @@ impl Operations {
             open.on_queued = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        (self.waits.get(&sequence)).map_or(Poll::Pending, |wait| Poll::Ready(wait.log_index))
+        self.waits
+            .get(&sequence)
+            .map_or(Poll::Pending, |wait| Poll::Ready(wait.log_index))
     }
 
     /// Returns the command for an operation, and marks the operation as sent to `leader`. Returns
@@ -299,7 +301,8 @@ impl Operations {
     /// Returns, in sequence order, the operations that are unsent, were sent to another leader, or
     /// have reached their resend timeout. Removes expired operations.
     pub(crate) fn due(&mut self, leader: LeaderHint, now: Duration) -> Vec<u64> {
-        (self.cancelled_permits).retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
+        self.cancelled_permits
+            .retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
         let base = self.answered_below;
         let resend_max = match leader {
             LeaderHint::NotServing { .. } => RESEND_NOT_SERVING_AFTER_MAX,

@@ -46,7 +46,7 @@ pub(crate) async fn survey(
     endpoint: &PeerEndpoint,
     address: &str,
 ) -> Result<Vec<Surveyed>, SurveyError> {
-    let targets = (endpoint.connector).resolve(address, endpoint.config.dial);
+    let targets = endpoint.connector.resolve(address, endpoint.config.dial);
     let targets = targets.await.map_err(ConnectionError::Dns)?;
     let targets = targets.into_iter().take(MEMBERS_MAX);
     let mut replies = Vec::new();

@@ -126,7 +126,9 @@ impl Server {
         let node = connection.contact.node;
         if purpose != Purpose::Enrol {
             let address = &connection.contact.info.peer;
-            (self.endpoint.addresses).record_source(node, address, from.ip());
+            self.endpoint
+                .addresses
+                .record_source(node, address, from.ip());
         }
         let replaced = self.endpoint.accepted.replace(node, purpose);
         let ended = tokio::select! {

@@ -45,7 +45,9 @@ impl Connector {
                     .hint("AWS_CA_BUNDLE must name a PEM file with CA certificates")
             })?),
             // With an empty trust store, the first TLS connection reports an unknown issuer.
-            None => (tls.clone().with_native_roots())
+            None => tls
+                .clone()
+                .with_native_roots()
                 .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty())),
         };
         Ok(Self(tls.with_no_client_auth()))
