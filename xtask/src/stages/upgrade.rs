@@ -64,10 +64,15 @@ pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
     process::run(workspace.program("git", &["archive", "--output", &archive, commit]))?;
     // Fresh modification times: otherwise cargo would keep the build of a later commit.
     process::run(workspace.program("tar", &["-xm", "-f", &archive, "-C", &source]))?;
-    // Not in the target folder of this version: cargo would confuse the crates of the two
-    // checkouts.
+    // The features and the profile of this version's dependencies, so that cargo reuses them.
+    let mut build = workspace.cargo(&["build", "--locked", "--workspace", "--bin", "evermind"]);
+    build.env("CARGO_PROFILE_DEV_DEBUG", "false");
+    build.env("CARGO_BUILD_BUILD_DIR", workspace.target_dir()?);
+    // Cargo would confuse our own crates in the two checkouts. It caches the output of a wrapper
+    // separately, as it does for clippy, and `env` only runs the compiler.
+    build.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    // The binary must not replace this version's binary.
     let target = dir.join("target");
-    let mut build = workspace.cargo(&["build", "--locked", "-p", "evermind"]);
     build.current_dir(&source).env("CARGO_TARGET_DIR", &target);
     process::run(build)?;
     std::fs::copy(target.join("debug/evermind"), &program).context("copying the binary")?;
