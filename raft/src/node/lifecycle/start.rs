@@ -77,7 +77,7 @@ impl Node {
         config.waiting.end(own.cluster);
 
         // 2. Open the storage. Nothing is applied before consensus runs.
-        let storage = Storage::open(&config, &environment, dir)?;
+        let storage = Storage::open(&environment, dir)?;
         let mut dir = storage.dir;
         let id = dir.node();
         let table = storage.state_machine.handle();

@@ -92,11 +92,7 @@ pub(crate) fn open_dir(
 
 impl Storage {
     /// Opens the log and the state machine of a member. Blocks while they are read.
-    pub(crate) fn open(
-        config: &NodeConfig,
-        environment: &Environment,
-        mut dir: DataDir,
-    ) -> Result<Storage, StartError> {
+    pub(crate) fn open(environment: &Environment, mut dir: DataDir) -> Result<Storage, StartError> {
         if !dir.is_fresh() && !has_segments(&*environment.disk, &dir.log()) {
             return Err(StartError::LogMissing { path: dir.log() });
         }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::plan::{Step, View};
 use self::probation::Probation;
 use self::progress::Progress;
-use crate::node::config::{ADDRESS_IN_USE, NodeConfig, Timing};
+use crate::node::config::{NodeConfig, Timing};
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
 use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, TransferBackoff};
@@ -321,7 +321,7 @@ impl Leader<'_> {
             Step::Refuse(node) => {
                 tracing::warn!(
                     node,
-                    "{ADDRESS_IN_USE}: removing a new node, because an existing member with the same address is running again"
+                    "address_in_use: removing a new node, because an existing member with the same address is running again"
                 );
                 self.propose(Action::ChangeMember(plan::leave(node))).await
             }
