@@ -137,7 +137,8 @@ const EXEMPT: &[(&str, &str)] = &[
 
 fn is_exempt(name: &str) -> bool {
     let refusal = name.strip_prefix("refused ");
-    EXEMPT.iter().any(|(exempt, _)| refusal == Some(exempt))
+    // That action is retired: a node refuses a log that has it.
+    name == "action Bootstrap" || EXEMPT.iter().any(|(exempt, _)| refusal == Some(exempt))
 }
 
 /// Adds the observed faults to the checker's coverage counters. Required items that were not
