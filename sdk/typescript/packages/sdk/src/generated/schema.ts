@@ -149,46 +149,6 @@ export interface paths {
          *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
          *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
          *     with the `force` permission, or the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        delete: operations["forceReleaseLockByQuery"];
-        options?: never;
-        head?: never;
-        /**
-         * Change the limit of a semaphore
-         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
-         *     permits, nothing is granted until enough permits are released, and waiters that need more
-         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
-         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
-         *     Requires an API key with the `force` permission, or the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        patch: operations["setLimitByQuery"];
-        trace?: never;
-    };
-    "/v1/locks/{key}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * Read one lock
-         * @description The response never contains the holder's uuid, because the uuid authorises a release.
-         */
-        get: operations["getLock"];
-        put?: never;
-        post?: never;
-        /**
-         * Force the release of a lock
-         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
-         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
-         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
@@ -204,7 +164,7 @@ export interface paths {
         patch: operations["setLimit"];
         trace?: never;
     };
-    "/admin/locks/{identity}/{key}": {
+    "/admin/locks/{identity}": {
         parameters: {
             query?: never;
             header?: never;
@@ -212,10 +172,10 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Read a lock of any identity
-         * @description Returns the same response as `/v1/locks/{key}`, but requires the admin token.
+         * List the held locks of any tenant, or read one lock
+         * @description Returns the same response as `/v1/locks`, but requires the admin token.
          */
-        get: operations["getLockAsOperator"];
+        get: operations["listLocksAsOperator"];
         put?: never;
         post?: never;
         /**
@@ -240,7 +200,7 @@ export interface paths {
         patch: operations["setLimitAsOperator"];
         trace?: never;
     };
-    "/admin/locks/{identity}": {
+    "/v1/locks/{key}": {
         parameters: {
             query?: never;
             header?: never;
@@ -248,39 +208,19 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * List the held locks of any identity, or read one lock
-         * @description Returns the same response as `/v1/locks`, but requires the admin token.
+         * Read one lock
+         * @description The response never contains the holder's uuid, because the uuid authorises a release.
          */
-        get: operations["listLocksAsOperator"];
+        get: operations["getLock"];
         put?: never;
         post?: never;
-        /**
-         * Force the release of a lock
-         * @description Releases the grant with this fencing token, never a later grant, so the request is safe to
-         *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
-         *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
-         *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        delete: operations["forceReleaseLockByQueryAsOperator"];
+        delete?: never;
         options?: never;
         head?: never;
-        /**
-         * Change the limit of a semaphore
-         * @description Raising the limit grants waiting requests immediately. After lowering it, holders keep their
-         *     permits, nothing is granted until enough permits are released, and waiters that need more
-         *     permits than the limit fail with 409 `limit_mismatch`. The new limit overrides the `limit` field
-         *     of acquires until the semaphore has been unused for 24 h. The request is safe to repeat.
-         *     Requires an API key with the `force` permission, or the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        patch: operations["setLimitByQueryAsOperator"];
+        patch?: never;
         trace?: never;
     };
-    "/v1/locks/{key}/waiters": {
+    "/v1/waiters": {
         parameters: {
             query?: never;
             header?: never;
@@ -300,7 +240,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/locks/{identity}/{key}/waiters": {
+    "/admin/waiters/{identity}": {
         parameters: {
             query?: never;
             header?: never;
@@ -320,51 +260,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/waiters": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the waiters of a lock
-         * @description Returns the waiters in queue order, without their uuids.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        get: operations["listWaitersByQuery"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/waiters/{identity}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        /**
-         * List the waiters of a lock
-         * @description Returns the waiters in queue order, without their uuids.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        get: operations["listWaitersByQueryAsOperator"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/locks/{key}/waiters/{ticket}": {
+    "/v1/waiters/{ticket}": {
         parameters: {
             query?: never;
             header?: never;
@@ -385,7 +281,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/locks/{identity}/{key}/waiters/{ticket}": {
+    "/admin/waiters/{identity}/{ticket}": {
         parameters: {
             query?: never;
             header?: never;
@@ -401,52 +297,6 @@ export interface paths {
          *     the admin token.
          */
         delete: operations["evictWaiterAsOperator"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/waiters/{ticket}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post?: never;
-        /**
-         * Remove a waiter from the queue
-         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
-         *     the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        delete: operations["evictWaiterByQuery"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/waiters/{identity}/{ticket}": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post?: never;
-        /**
-         * Remove a waiter from the queue
-         * @description The waiter's acquire returns 423 `evicted`. Requires an API key with the `force` permission, or
-         *     the admin token.
-         *
-         *     This form has the key in the query, so it works for every key, also behind a proxy that rewrites paths.
-         */
-        delete: operations["evictWaiterByQueryAsOperator"];
         options?: never;
         head?: never;
         patch?: never;
@@ -505,7 +355,7 @@ export interface paths {
         };
         /**
          * List the open sessions
-         * @description Returns the sessions of this identity, oldest first, without their secret ids. Requires an API
+         * @description Returns the sessions of this tenant, oldest first, without their secret ids. Requires an API
          *     key with the `read` permission and without a prefix.
          */
         get: operations["listSessions"];
@@ -564,7 +414,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/sessions/{id}": {
+    "/v1/sessions/{name}": {
         parameters: {
             query?: never;
             header?: never;
@@ -575,36 +425,12 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Close a session by its name or its id
-         * @description If the path contains a session's public name (`ses_7`), the request closes that session by force
-         *     and force-releases its locks. This works for any session of the caller's identity, and is
-         *     recorded in the audit log. It requires an API key that has the `force` permission and is not
+         * Close a session by its name
+         * @description Closes any session of the caller's tenant by force, and force-releases its locks. The change is
+         *     recorded in the audit log. Requires an API key that has the `force` permission and is not
          *     restricted to a prefix.
-         *
-         *     To close a session by its id, prefer `POST /v1/sessions/close`: the id is a secret, and proxies
-         *     log paths.
          */
-        delete: operations["closeSessionByPath"];
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/sessions/{id}/keepalive": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Keep a session alive (discouraged)
-         * @description Use `POST /v1/sessions/keepalive` instead: the id is a secret, and proxies log paths.
-         */
-        post: operations["keepSessionByPath"];
-        delete?: never;
+        delete: operations["forceCloseSession"];
         options?: never;
         head?: never;
         patch?: never;
@@ -619,7 +445,7 @@ export interface paths {
         };
         /**
          * Watch locks
-         * @description Streams the lock events of this identity in order: one JSON object per line, or server-sent
+         * @description Streams the lock events of this tenant in order: one JSON object per line, or server-sent
          *     events with `Accept: text/event-stream`. An idle stream sends a `progress` event every 15 s.
          *     After a disconnect, resume on any node by passing the last `cursor` as `after` or as
          *     `Last-Event-ID`. A node keeps the newest 65,536 events (at most 32 MiB), and serves up to 1,024
@@ -645,7 +471,7 @@ export interface paths {
          * Read the recent grants and waits of a lock or a prefix
          * @description Each node keeps the history of the whole cluster in memory, back to the node's start at most.
          *     `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
-         *     lock, 16 MiB per identity and 32 MiB in total. Metadata, extends, and acquires that were refused
+         *     lock, 16 MiB per tenant and 32 MiB in total. Metadata, extends, and acquires that were refused
          *     without a wait are not recorded.
          */
         get: operations["getHistory"];
@@ -764,7 +590,7 @@ export interface paths {
         /**
          * Delete an API key
          * @description A licence can delete only its own API keys. Waiting acquires that use the key fail. Its locks
-         *     stay held until their leases expire, and any other API key of the identity can release them.
+         *     stay held until their leases expire, and any other API key of the tenant can release them.
          */
         delete: operations["deleteApiKey"];
         options?: never;
@@ -820,7 +646,7 @@ export interface paths {
         head?: never;
         /**
          * Update a licence
-         * @description Changes only the fields in the body. The keys, the identity and the usage are unchanged. A new
+         * @description Changes only the fields in the body. The keys, the tenant and the usage are unchanged. A new
          *     limit applies to the current period. A later expiry date reactivates an expired licence, but not
          *     the acquires that failed when it expired. A revoked licence cannot be updated.
          */
@@ -877,7 +703,7 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Find out why the waiters of any identity's lock wait
+         * Find out why the waiters of any tenant's lock wait
          * @description Works like `/v1/blockers`, but requires the admin token.
          */
         get: operations["getBlockersAsOperator"];
@@ -897,9 +723,9 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * List the deadlocks of every identity
-         * @description Works like `/v1/deadlocks`, but requires the admin token. Each deadlock includes its identity.
-         *     Identities are searched one after the other, so a page is not a snapshot.
+         * List the deadlocks of every tenant
+         * @description Works like `/v1/deadlocks`, but requires the admin token. Each deadlock includes its tenant.
+         *     Tenants are searched one after the other, so a page is not a snapshot.
          */
         get: operations["listDeadlocksAsOperator"];
         put?: never;
@@ -918,8 +744,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * List the open sessions of every identity
-         * @description Works like `/v1/sessions`, but requires the admin token. Each session includes its identity.
+         * List the open sessions of every tenant
+         * @description Works like `/v1/sessions`, but requires the admin token. Each session includes its tenant.
          */
         get: operations["listSessionsAsOperator"];
         put?: never;
@@ -960,8 +786,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Watch the locks of every identity
-         * @description Works like `/v1/events`, but requires the admin token. Each event includes its identity.
+         * Watch the locks of every tenant
+         * @description Works like `/v1/events`, but requires the admin token. Each event includes its tenant.
          *     `snapshot` is not allowed.
          */
         get: operations["watchLocksAsOperator"];
@@ -981,7 +807,7 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Read the recent grants and waits of any identity
+         * Read the recent grants and waits of any tenant
          * @description Returns the same response as `/v1/history`, but requires the admin token.
          */
         get: operations["getHistoryAsOperator"];
@@ -1002,7 +828,7 @@ export interface paths {
         };
         /**
          * Read the audit log
-         * @description The log has one event for each administrative change made at cluster version 2 or later, and
+         * @description The log has one event for each administrative change, and
          *     keeps the newest 65,536 events. To follow the log, repeat the request with the last event id as
          *     `after`.
          */
@@ -1098,9 +924,8 @@ export interface paths {
         put?: never;
         /**
          * Add the first API key
-         * @description The key belongs to the built-in licence of the identity `default`, and can acquire and read. The
+         * @description The key belongs to the built-in licence of the tenant `default`, and can acquire and read. The
          *     request changes nothing if the key exists or was deleted, or if that licence was revoked.
-         *     Requires cluster version 2.
          */
         post: operations["addFirstApiKey"];
         delete?: never;
@@ -1122,7 +947,7 @@ export interface paths {
          * @description An empty node with an admitted name joins by itself, in the given role. A member that has the
          *     name keeps its role. With `leaving`, the name is no longer admitted, and the leader removes the
          *     members of that name; without `force`, only if the remaining voters have a reachable quorum.
-         *     Repeating a request changes nothing. Requires cluster version 2.
+         *     Repeating a request changes nothing.
          */
         put: operations["changeName"];
         post?: never;
@@ -1189,7 +1014,7 @@ export interface paths {
          * End the hold-off after a restore
          * @description The cluster grants locks again at once. Clients of the old cluster may still use locks that the
          *     backup does not contain, so call this only after they have stopped or their leases have expired.
-         *     Changes nothing if there is no hold-off. Requires cluster version 2.
+         *     Changes nothing if there is no hold-off.
          */
         delete: operations["endHoldOff"];
         options?: never;
@@ -1317,7 +1142,7 @@ export interface components {
          */
         AcquireRequest: {
             /**
-             * @description The lock key: 1 to 512 bytes of UTF-8 without control characters. Each identity (tenant) has
+             * @description The lock key: 1 to 512 bytes of UTF-8 without control characters. Each tenant has
              *     its own key space.
              */
             key?: string | null;
@@ -1488,7 +1313,7 @@ export interface components {
         };
         /**
          * @description A request to create an API key. By default the key can acquire and read all locks of its
-         *     identity, and does not expire.
+         *     tenant, and does not expire.
          * @example {
          *       "licenceKey": "evl_licence-key"
          *     }
@@ -1812,7 +1637,7 @@ export interface components {
              *     change. Null unless this node is the leader.
              */
             failureTolerance: number | null;
-            /** @description The scheduled backups, as the responding node knows them. Absent in version 0.1.0. */
+            /** @description The scheduled backups, as the responding node knows them. */
             backups?: components["schemas"]["BackupStatus"];
         };
         /**
@@ -1826,8 +1651,8 @@ export interface components {
             /** @description A display name: 1 to 128 bytes of UTF-8 without control characters. */
             name: string;
             /**
-             * @description The identity (lock namespace) of the licence: 1 to 64 letters, digits, `_` or `-`. Licences
-             *     with the same identity share their locks. By default a new identity is generated.
+             * @description The tenant (lock namespace) of the licence: 1 to 64 letters, digits, `_` or `-`. Licences
+             *     with the same tenant share their locks. By default a new tenant is generated.
              */
             identity?: string | null;
             /**
@@ -1859,7 +1684,7 @@ export interface components {
         CreateLicenceResponse: {
             /** @description The licence's public id, for example `lic_7`. */
             id: string;
-            /** @description The identity (lock namespace) of the licence. */
+            /** @description The tenant (lock namespace) of the licence. */
             identity: string;
             /**
              * @description The secret licence key (`evl_…`), used to create and delete API keys. It is shown only in
@@ -1869,7 +1694,7 @@ export interface components {
         };
         /** @description Sessions that wait for each other, so that none of their waits can be granted. */
         Deadlock: {
-            /** @description The identity (lock namespace) of the locks. Set only for the operator. */
+            /** @description The tenant (lock namespace) of the locks. Set only for the operator. */
             identity?: string;
             /**
              * @description One cycle of the deadlock, starting with its newest wait. Each edge's `blocker` has the
@@ -1879,7 +1704,7 @@ export interface components {
         };
         /** @description One page of deadlocks. */
         DeadlocksPage: {
-            /** @description The deadlocks, with at most 500 edges for each identity. Can be empty before the last page. */
+            /** @description The deadlocks, with at most 500 edges for each tenant. Can be empty before the last page. */
             deadlocks: components["schemas"]["Deadlock"][];
             /**
              * Format: int64
@@ -1888,7 +1713,7 @@ export interface components {
             count: number;
             /** @description False if a search reached its bound, and may have missed a deadlock. */
             complete: boolean;
-            /** @description The `cursor` parameter for the next page. Null on the last page, and for a single identity. */
+            /** @description The `cursor` parameter for the next page. Null on the last page, and for a single tenant. */
             cursor: string | null;
         };
         /**
@@ -2239,7 +2064,7 @@ export interface components {
             id: string;
             /** @description The display name. */
             name: string;
-            /** @description The identity (lock namespace) of the licence. */
+            /** @description The tenant (lock namespace) of the licence. */
             identity: string;
             /**
              * @description The status of a licence.
@@ -2435,7 +2260,7 @@ export interface components {
              *     `held`, `lagged` and `error` events.
              */
             cursor?: string;
-            /** @description The identity (lock namespace) that the lock belongs to. Set only on the admin stream. */
+            /** @description The tenant (lock namespace) that the lock belongs to. Set only on the admin stream. */
             identity?: string;
             /** @description The lock key. Absent from `session_ended` events and control messages. */
             key?: string;
@@ -2854,6 +2679,13 @@ export interface components {
             oldest?: string;
             /** @description Set for `cursor_gone`: the cursor of the newest lock event on this node. */
             newest?: string;
+            /** @description Set to true for `forbidden` if the request covers locks outside the API key's prefix. */
+            outsidePrefix?: boolean;
+            /**
+             * @description Set to true for `limit_reached` if the snapshot of an event stream exceeds 4 MiB. A retry
+             *     does not help: use a longer `prefix`.
+             */
+            snapshotTooLarge?: boolean;
         };
         /**
          * @description The machine-readable error code. With `softFail: true`, the codes marked soft are returned with HTTP status 200.
@@ -3046,7 +2878,7 @@ export interface components {
         SessionView: {
             /** @description The session's public name, for example `ses_7`, needed to close the session by force. */
             name: string;
-            /** @description The identity (lock namespace) that the session belongs to. Set only for the operator. */
+            /** @description The tenant (lock namespace) that the session belongs to. Set only for the operator. */
             identity?: string;
             /** @description The id of the API key that opened the session, for example `key_7`. */
             apiKey: string;
@@ -3079,7 +2911,7 @@ export interface components {
         };
         /** @description One page of open sessions. */
         SessionsPage: {
-            /** @description The sessions, sorted by identity and then oldest first. Can be empty before the last page. */
+            /** @description The sessions, sorted by tenant and then oldest first. Can be empty before the last page. */
             sessions: components["schemas"]["SessionView"][];
             /** @description The `cursor` parameter for the next page. Null on the last page. */
             cursor: string | null;
@@ -3807,19 +3639,6 @@ export interface components {
             };
         };
         /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
-        MemberNotFoundOrNotFoundSoft: {
-            headers: {
-                "Evermind-Ancestors": components["headers"]["Ancestors"];
-                "Evermind-Cluster": components["headers"]["Cluster"];
-                "Evermind-Region": components["headers"]["Region"];
-                "X-Request-Id": components["headers"]["RequestId"];
-                [name: string]: unknown;
-            };
-            content: {
-                "application/problem+json": components["schemas"]["Problem"];
-            };
-        };
-        /** @description `member_not_found`: The cluster has no such node (200 with `softFail`); `not_found`: The path does not exist */
         MemberNotFoundOrNotFoundSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
@@ -4386,7 +4205,7 @@ export interface components {
         Client: string;
         /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
         Cluster: string;
-        /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+        /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the tenant, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
         IdempotencyKey: string;
         /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
         Operation: string;
@@ -4454,7 +4273,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the tenant, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/reference/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -4511,7 +4330,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the tenant, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/reference/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -4565,7 +4384,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the tenant, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/reference/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -4704,7 +4523,7 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
-    forceReleaseLockByQuery: {
+    forceReleaseLock: {
         parameters: {
             query: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4750,7 +4569,7 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    setLimitByQuery: {
+    setLimit: {
         parameters: {
             query: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -4789,6 +4608,155 @@ export interface operations {
             400: components["responses"]["InvalidRequestSoftLogged"];
             401: components["responses"]["UnauthorizedLogged"];
             403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    listLocksAsOperator: {
+        parameters: {
+            query?: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key?: string;
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description The `cursor` of the previous page. */
+                cursor?: string;
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of locks, or one lock if `key` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LocksPageOrLock"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["LockNotFoundOrNotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    forceReleaseLockAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+                /** @description The fencing token of the grant to release. */
+                fencingToken: number;
+                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
+                reason?: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lock is released */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ForceReleaseResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["LockNotFoundOrNotFoundLogged"];
+            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    setLimitAsOperator: {
+        parameters: {
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LimitRequest"];
+            };
+        };
+        responses: {
+            /** @description The limit is changed; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            404: components["responses"]["NotFoundLogged"];
             408: components["responses"]["RequestTimeoutLogged"];
             409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
             413: components["responses"]["BodyTooLargeLogged"];
@@ -4841,486 +4809,7 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
-    forceReleaseLock: {
-        parameters: {
-            query: {
-                /** @description The fencing token of the grant to release. */
-                fencingToken: number;
-                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
-                reason?: string;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is released */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ForceReleaseResponse"];
-                };
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
-            404: components["responses"]["LockNotFoundLogged"];
-            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    setLimit: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LimitRequest"];
-            };
-        };
-        responses: {
-            /** @description The limit is changed; or a failure, if `softFail` is set */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            400: components["responses"]["InvalidRequestSoftLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
-            408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
-            413: components["responses"]["BodyTooLargeLogged"];
-            415: components["responses"]["UnsupportedMediaTypeLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    getLockAsOperator: {
-        parameters: {
-            query?: {
-                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is held */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LockView"];
-                };
-            };
-            400: components["responses"]["InvalidRequest"];
-            401: components["responses"]["Unauthorized"];
-            404: components["responses"]["LockNotFoundOrNotFound"];
-            421: components["responses"]["WrongCluster"];
-            429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
-        };
-    };
-    forceReleaseLockAsOperator: {
-        parameters: {
-            query: {
-                /** @description The fencing token of the grant to release. */
-                fencingToken: number;
-                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
-                reason?: string;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is released */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ForceReleaseResponse"];
-                };
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            404: components["responses"]["LockNotFoundOrNotFoundLogged"];
-            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    setLimitAsOperator: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LimitRequest"];
-            };
-        };
-        responses: {
-            /** @description The limit is changed; or a failure, if `softFail` is set */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            400: components["responses"]["InvalidRequestSoftLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            404: components["responses"]["NotFoundLogged"];
-            408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
-            413: components["responses"]["BodyTooLargeLogged"];
-            415: components["responses"]["UnsupportedMediaTypeLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    listLocksAsOperator: {
-        parameters: {
-            query?: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key?: string;
-                /** @description Only include locks whose key starts with this prefix. */
-                prefix?: string;
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The maximum number of entries to return. */
-                limit?: number;
-                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of locks, or one lock if `key` is set */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LocksPageOrLock"];
-                };
-            };
-            400: components["responses"]["InvalidRequest"];
-            401: components["responses"]["Unauthorized"];
-            404: components["responses"]["LockNotFoundOrNotFound"];
-            421: components["responses"]["WrongCluster"];
-            429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
-        };
-    };
-    forceReleaseLockByQueryAsOperator: {
-        parameters: {
-            query: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-                /** @description The fencing token of the grant to release. */
-                fencingToken: number;
-                /** @description The reason shown to the former holder, up to 256 bytes. It can also be sent as the field `reason` of a JSON body. */
-                reason?: string;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The lock is released */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ForceReleaseResponse"];
-                };
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            404: components["responses"]["LockNotFoundOrNotFoundLogged"];
-            409: components["responses"]["TokenMismatchOrClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    setLimitByQueryAsOperator: {
-        parameters: {
-            query: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-            };
-            cookie?: never;
-        };
-        requestBody: {
-            content: {
-                "application/json": components["schemas"]["LimitRequest"];
-            };
-        };
-        responses: {
-            /** @description The limit is changed; or a failure, if `softFail` is set */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "Retry-After": components["headers"]["RetryAfter"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["LimitResponse"] | components["schemas"]["Problem"];
-                };
-            };
-            400: components["responses"]["InvalidRequestSoftLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            404: components["responses"]["NotFoundLogged"];
-            408: components["responses"]["RequestTimeoutLogged"];
-            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
-            413: components["responses"]["BodyTooLargeLogged"];
-            415: components["responses"]["UnsupportedMediaTypeLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingSoftLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
     listWaiters: {
-        parameters: {
-            query?: {
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The maximum number of entries to return. */
-                limit?: number;
-                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of waiters */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["WaitersPage"];
-                };
-            };
-            400: components["responses"]["InvalidRequest"];
-            401: components["responses"]["Unauthorized"];
-            403: components["responses"]["LicenceInactiveOrForbidden"];
-            421: components["responses"]["WrongCluster"];
-            429: components["responses"]["RateLimitedOrLimitReached"];
-            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
-        };
-    };
-    listWaitersAsOperator: {
-        parameters: {
-            query?: {
-                /** @description The `cursor` of the previous page. */
-                cursor?: string;
-                /** @description The maximum number of entries to return. */
-                limit?: number;
-                /** @description `linearizable` reflects every operation that completed before the request. `stale` reads this node's local state, which may lag behind the leader. */
-                consistency?: "linearizable" | "stale";
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description A page of waiters */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["WaitersPage"];
-                };
-            };
-            400: components["responses"]["InvalidRequest"];
-            401: components["responses"]["Unauthorized"];
-            404: components["responses"]["NotFound"];
-            421: components["responses"]["WrongCluster"];
-            429: components["responses"]["RateLimited"];
-            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
-        };
-    };
-    listWaitersByQuery: {
         parameters: {
             query: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -5364,7 +4853,7 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
-    listWaitersByQueryAsOperator: {
+    listWaitersAsOperator: {
         parameters: {
             query: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
@@ -5383,7 +4872,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The identity that the lock or session belongs to. */
+                /** @description The tenant that the lock or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -5413,7 +4902,10 @@ export interface operations {
     };
     evictWaiter: {
         parameters: {
-            query?: never;
+            query: {
+                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+                key: string;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -5421,8 +4913,6 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
                 /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
             };
@@ -5455,49 +4945,6 @@ export interface operations {
     };
     evictWaiterAsOperator: {
         parameters: {
-            query?: never;
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
-                identity: string;
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-                /** @description The waiter's ticket (queue sequence number). */
-                ticket: number;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The waiter is removed */
-            204: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            404: components["responses"]["WaiterNotFoundOrNotFoundLogged"];
-            409: components["responses"]["ClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    evictWaiterByQuery: {
-        parameters: {
             query: {
                 /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
                 key: string;
@@ -5509,50 +4956,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The waiter's ticket (queue sequence number). */
-                ticket: number;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The waiter is removed */
-            204: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content?: never;
-            };
-            400: components["responses"]["InvalidRequestLogged"];
-            401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
-            404: components["responses"]["WaiterNotFoundLogged"];
-            409: components["responses"]["ClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    evictWaiterByQueryAsOperator: {
-        parameters: {
-            query: {
-                /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
-                key: string;
-            };
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The identity that the lock or session belongs to. */
+                /** @description The tenant that the lock or session belongs to. */
                 identity: string;
                 /** @description The waiter's ticket (queue sequence number). */
                 ticket: number;
@@ -5707,7 +5111,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the identity, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
+                /** @description Makes the operation take effect at most once. A request that is repeated within 60 s of its outcome changes nothing, and reports the current state. The key is scoped to the tenant, the prefix of the API key and the path. Reusing it with a different body returns 422 `idempotency_mismatch`. 1 to 128 visible ASCII characters. */
                 "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
                 /** @description A client id: 128 random bits, as 32 hexadecimal digits. Together with `Evermind-Operation` it replaces `Idempotency-Key`, and is cheaper for the cluster. See docs/reference/clients.md. */
                 "Evermind-Client"?: components["parameters"]["Client"];
@@ -5849,7 +5253,7 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
-    closeSessionByPath: {
+    forceCloseSession: {
         parameters: {
             query?: never;
             header?: {
@@ -5859,8 +5263,8 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The session id, or its public name such as `ses_7`. */
-                id: string;
+                /** @description The session's public name, for example `ses_7`. */
+                name: string;
             };
             cookie?: never;
         };
@@ -5878,47 +5282,7 @@ export interface operations {
                 };
                 content?: never;
             };
-            401: components["responses"]["UnauthorizedLogged"];
-            403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
-            404: components["responses"]["SessionNotFoundLogged"];
-            409: components["responses"]["ClusterConflictLogged"];
-            421: components["responses"]["WrongClusterLogged"];
-            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
-            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrStoppingLogged"];
-            504: components["responses"]["OutcomeUnknownLogged"];
-        };
-    };
-    keepSessionByPath: {
-        parameters: {
-            query?: never;
-            header?: {
-                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
-                "X-Request-Id"?: components["parameters"]["RequestId"];
-                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
-                "Evermind-Cluster"?: components["parameters"]["Cluster"];
-            };
-            path: {
-                /** @description The session id. */
-                id: string;
-            };
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description The session is open */
-            200: {
-                headers: {
-                    "Evermind-Ancestors": components["headers"]["Ancestors"];
-                    "Evermind-Cluster": components["headers"]["Cluster"];
-                    "Evermind-Log-Index": components["headers"]["LogIndex"];
-                    "Evermind-Region": components["headers"]["Region"];
-                    "X-Request-Id": components["headers"]["RequestId"];
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["SessionResponse"];
-                };
-            };
+            400: components["responses"]["InvalidRequestLogged"];
             401: components["responses"]["UnauthorizedLogged"];
             403: components["responses"]["LicenceInactiveOrForbiddenLogged"];
             404: components["responses"]["SessionNotFoundLogged"];
@@ -6605,7 +5969,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The identity that the lock or session belongs to. */
+                /** @description The tenant that the lock or session belongs to. */
                 identity: string;
             };
             cookie?: never;
@@ -6636,7 +6000,7 @@ export interface operations {
     listDeadlocksAsOperator: {
         parameters: {
             query?: {
-                /** @description Only include the deadlocks of this identity. */
+                /** @description Only include the deadlocks of this tenant. */
                 identity?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
@@ -6678,7 +6042,7 @@ export interface operations {
     listSessionsAsOperator: {
         parameters: {
             query?: {
-                /** @description Only include the sessions of this identity. */
+                /** @description Only include the sessions of this tenant. */
                 identity?: string;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
@@ -6729,7 +6093,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The identity that the lock or session belongs to. */
+                /** @description The tenant that the lock or session belongs to. */
                 identity: string;
                 /** @description The session's public name, for example `ses_7`. */
                 name: string;
@@ -6834,7 +6198,7 @@ export interface operations {
                 "Evermind-Cluster"?: components["parameters"]["Cluster"];
             };
             path: {
-                /** @description The identity that the lock or session belongs to. */
+                /** @description The tenant that the lock or session belongs to. */
                 identity: string;
             };
             cookie?: never;
