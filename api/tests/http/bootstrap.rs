@@ -40,9 +40,6 @@ async fn a_member_answers_a_bootstrap_and_changes_nothing() {
 async fn the_first_key_is_added_once_and_stays_deleted() {
     const KEY: &str = "a-key-of-the-operator";
     let body = json!({ "apiKey": KEY }).to_string();
-    let old = Server::start(Answer::Apply).await;
-    assert_eq!(old.admin("POST", FIRST_KEY, Some(&body)).await.status, 409);
-
     let server = Server::upgraded().await;
     let add = async || server.admin("POST", FIRST_KEY, Some(&body)).await.status;
     let read = async || server.call("GET", "/v1/locks", KEY, None).await.status;

@@ -24,7 +24,7 @@ async fn one_lock() {
     assert_eq!(reply.status, 200);
     assert_eq!(
         reply.body,
-        r#"{"key":"a/b к+","fencingToken":2,"expiresIn":5000,"waiting":2,"fifo":true,"owner":"ann@desk:12","metadata":{"job":7}}"#
+        r#"{"key":"a/b к+","fencingToken":2,"expiresIn":5000,"heldFor":0,"apiKey":"key_1","waiting":2,"fifo":true,"owner":"ann@desk:12","metadata":{"job":7}}"#
     );
     assert_eq!(server.fake.linearizable_reads(), 1);
     let stale = server.get("/v1/locks/k?consistency=stale").await;

@@ -22,11 +22,14 @@ fn all() -> Vec<Value> {
         with(event("granted", "2-1", 101), &[(token, 1)]),
         with(event("queued", "4-1", 105), &[(ticket, 1)]),
         with(event("queued", "5-1", 107), &[(ticket, 2)]),
-        with(event("released", "6-1", 209), &[(token, 1)]),
+        with(
+            event("released", "6-1", 209),
+            &[(token, 1), ("heldMs", 108)],
+        ),
         with(event("granted", "6-2", 209), &[(token, 2), (ticket, 1)]),
-        with(event("expired", "7-1", 610), &[(token, 2)]),
+        with(event("expired", "7-1", 610), &[(token, 2), ("heldMs", 401)]),
         with(event("granted", "7-2", 610), &[(token, 3), (ticket, 2)]),
-        with(event("released", "8-1", 611), &[(token, 3)]),
+        with(event("released", "8-1", 611), &[(token, 3), ("heldMs", 1)]),
         json!({ "type": "progress", "cursor": "c-9" }),
     ]
 }
