@@ -13,7 +13,7 @@ pub(crate) struct Step<'a> {
     pub(crate) choices: Choices<'a>,
     pub(crate) mix: Mix,
     pub(crate) log: &'a mut Log,
-    /// The table before the step. It only supplies tokens, tickets and session numbers that exist.
+    /// The table before the step. It is only read to aim at grants, waits and sessions that exist.
     pub(crate) table: &'a LockTable,
     pub(crate) is_upgrade_pending: bool,
 }

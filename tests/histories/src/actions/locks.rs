@@ -6,6 +6,7 @@ use evermind_lock::command::{
 };
 use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::names::{Metadata, Owner};
+use evermind_lock::table::AttachmentState;
 
 use super::idempotency;
 use crate::mix::Mix;
@@ -96,9 +97,20 @@ fn recent(step: &mut Step<'_>, count: usize) -> (OpId, Acquire) {
     step.choices.recent(&step.log.acquires, count)
 }
 
+/// Mostly returns an acquire that holds its lock, if there is one.
+fn holding(step: &mut Step<'_>) -> Option<Acquire> {
+    let count = step.choices.pick(&[0, 20, 20, 20]);
+    let mut acquires = step.log.acquires.iter().rev().take(count);
+    acquires.find_map(|(id, acquire)| {
+        let resource = resource_of(acquire);
+        let state = step.table.attachment(*id, &resource, &acquire.holder);
+        matches!(state, AttachmentState::Holds(_)).then(|| acquire.clone())
+    })
+}
+
 pub(crate) fn extend(step: &mut Step<'_>) -> Action {
     let (caller, keys, holder) = if step.choices.percent(60) {
-        let (_, acquire) = recent(step, 4);
+        let acquire = holding(step).unwrap_or_else(|| recent(step, 4).1);
         let first = acquire.claim.keys.first().clone().into();
         let keys = step.choices.pick(&[first, acquire.claim.keys]);
         (acquire.caller, keys, acquire.holder)
@@ -110,7 +122,7 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
         extend_by_ms: step.choices.sample(&[
             (4, 1..=5_000),
             // Around the time for which readers can keep a writer waiting.
-            (3, 50_000..=70_000),
+            (4, 55_000..=70_000),
             (1, 1..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX - 1_000..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),

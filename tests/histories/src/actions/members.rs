@@ -34,6 +34,7 @@ fn info(step: &mut Step<'_>, disk: u64) -> NodeInfo {
 }
 
 pub(crate) fn initialize(step: &mut Step<'_>) -> Action {
+    let count: u64 = step.choices.pick(&[1, 3, 3]);
     let member = |node| {
         let name = step.choices.maybe(80, 1..=NAMES);
         let peer = address(name.unwrap_or(node));
@@ -42,7 +43,7 @@ pub(crate) fn initialize(step: &mut Step<'_>) -> Action {
     };
     let hold_offs = [(8, 0..=0), (3, 1..=9_000), (1, u64::MAX..=u64::MAX)];
     Action::Initialize(Initialize {
-        members: (1..=3).map(member).collect(),
+        members: (1..=count).map(member).collect(),
         cluster_version: step
             .choices
             .weighted(&[(5, CLUSTER_VERSION_MIN), (1, CLUSTER_VERSION_MAX)]),

@@ -24,6 +24,13 @@ pub(crate) fn open(step: &mut Step<'_>) -> Action {
     command(step.caller(), step.session(), open)
 }
 
+/// Repeats the last action on a session as a new request.
+pub(crate) fn retry(step: &mut Step<'_>) -> Action {
+    let mut actions = step.log.entries.iter().map(|(_, command)| &command.action);
+    let last = actions.rfind(|action| matches!(action, Action::Session(_)));
+    last.cloned().unwrap_or_else(|| open(step))
+}
+
 pub(crate) fn keep_or_close(step: &mut Step<'_>) -> Action {
     let caller = step.caller();
     let id = step.session();
