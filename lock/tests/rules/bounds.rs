@@ -5,7 +5,7 @@ use evermind_lock::limits;
 use evermind_lock::outcome::{Event, Limit, Outcome, Refusal};
 use evermind_lock::view::PageSize;
 
-use crate::log::{Log, identity, operation};
+use crate::log::{Log, identity, operation, parse};
 
 impl Log {
     /// Returns the number of commands that succeed, and the outcome of the first that does not.
@@ -86,40 +86,53 @@ fn requests_and_idempotency_keys_of_one_wait_are_bounded() {
 #[test]
 fn api_keys_and_nodes_of_the_cluster_are_bounded() {
     let mut log = Log::new();
-    let licences = limits::API_KEYS_MAX.div_ceil(limits::API_KEYS_PER_LICENCE_MAX);
-    let licence_key = |number: usize| KeyHash([u8::try_from(number).unwrap(); 32]);
-    for licence in 0..licences {
-        let created = log.own(&format!("create-licence l acme {licence} month"));
-        assert!(matches!(created.0, Outcome::LicenceCreated(_)));
-    }
     let hash = |number: usize| {
         let mut hash = [0; 32];
         hash[..8].copy_from_slice(&(number as u64 + 1).to_le_bytes());
         KeyHash(hash)
     };
-    let create = |log: &mut Log, licence: usize, number: usize| {
-        let (licence, hash, terms) = (licence_key(licence), hash(number), None);
+    let add_licence = |log: &mut Log| {
+        let Action::CreateLicence(mut create) = parse("create-licence l acme 255 month") else {
+            unreachable!("the command creates a licence");
+        };
+        create.key.0[..8].copy_from_slice(&log.index.to_le_bytes());
+        let key = create.key;
+        let (created, _) = log.enter(None, Action::CreateLicence(create));
+        assert!(matches!(created, Outcome::LicenceCreated(_)));
+        key
+    };
+    let create = |log: &mut Log, licence: KeyHash, number: usize| {
         let action = Action::CreateApiKey {
             licence,
-            hash,
-            terms,
+            hash: hash(number),
+            terms: None,
         };
         log.enter(None, action).0
     };
-    // One exists from the start.
+    let mut licence = add_licence(&mut log);
+    let mut refusals = Vec::new();
+    // One exists from the start. Only licences with few keys can fill the reserve of the pool.
     for number in 1..limits::API_KEYS_MAX {
-        let created = create(&mut log, number / limits::API_KEYS_PER_LICENCE_MAX, number);
-        assert!(matches!(created, Outcome::ApiKeyCreated(_)));
+        if let refused @ Outcome::Refused(_) = create(&mut log, licence, number) {
+            refusals.push((number, refused));
+            licence = add_licence(&mut log);
+            let created = create(&mut log, licence, number);
+            assert!(matches!(created, Outcome::ApiKeyCreated(_)));
+        }
     }
+    let first = limits::API_KEYS_PER_LICENCE_MAX + 1;
+    assert_eq!(refusals[0], (first, limit(Limit::ApiKeysPerLicence)));
     let beyond = limits::API_KEYS_MAX;
-    assert_eq!(create(&mut log, 0, beyond), limit(Limit::ApiKeys));
+    let newcomer = add_licence(&mut log);
+    assert_eq!(create(&mut log, newcomer, beyond), limit(Limit::ApiKeys));
     assert_eq!(log.table.api_keys(), limits::API_KEYS_MAX);
     let delete = Action::DeleteApiKey {
-        licence: licence_key(licences - 1),
+        licence,
         hash: hash(beyond - 1),
     };
     assert_eq!(log.enter(None, delete).0, Outcome::Done);
-    assert_eq!(create(&mut log, 1, beyond), limit(Limit::ApiKeysPerLicence));
+    let created = create(&mut log, newcomer, beyond);
+    assert!(matches!(created, Outcome::ApiKeyCreated(_)));
     log.table.check_invariants();
 
     let member = |node| format!("member {node} 1 http peer");
