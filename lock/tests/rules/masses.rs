@@ -213,9 +213,10 @@ fn windows_that_pass_together_end_at_once_and_are_answered_in_pieces() {
         assert_eq!(outcome, Outcome::Queued);
     }
     log.acquire("k", "ben", 1, 60_000);
-    log.now_ms = END_MS;
-    let (outcome, events) = log.run_on(1, "release k ann");
-    assert_eq!(outcome, Outcome::Released);
+    // The lease expires after the windows. The script `queue/late-release` releases it instead.
+    log.now_ms = END_MS + 1;
+    let (outcome, events) = log.run_on(1, "acquire other cat");
+    assert!(matches!(outcome, Outcome::Granted(_)));
     assert!(events.len() <= 2 * COMMAND_BUDGET as usize);
     let mut outcomes: Vec<_> = events.into_iter().map(outcome_of).collect();
     let mut entries = 0;
