@@ -8,7 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 use evermind_server::tls::{Certificate, Chain};
 use evermind_server::{check_settings, connections_max, free_bytes};
 use evermind_storage::data_dir::DataDir;
-use evermind_storage::disk::RealDisk;
+use evermind_storage::disk::{DryRunDisk, RealDisk};
+use evermind_storage::preflight;
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::finding::Finding;
@@ -54,7 +55,7 @@ fn identity(dir: &Path) -> Finding {
             format!("check --data-dir, and whether its disk is mounted: findmnt --target {shown}");
         return Finding::error(CHECK, format!("{shown} is not a directory"), hint);
     }
-    match DataDir::cluster_of(&RealDisk, dir) {
+    match preflight::check(&DryRunDisk, dir).and_then(|()| DataDir::cluster_of(&RealDisk, dir)) {
         Ok(Some(_)) => Finding::ok(CHECK, format!("{shown} belongs to a cluster member")),
         Ok(None) => Finding::error(
             CHECK,

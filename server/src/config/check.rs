@@ -6,7 +6,8 @@ use std::path::Path;
 
 use evermind_process::exit::Failure;
 use evermind_storage::data_dir::{DataDir, DataDirError, Mark};
-use evermind_storage::disk::RealDisk;
+use evermind_storage::disk::{DryRunDisk, RealDisk};
+use evermind_storage::preflight;
 use nix::unistd::{AccessFlags, access};
 
 use super::{ParseUrl, ServeConfig, advertised_url};
@@ -41,7 +42,8 @@ pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Fai
             return Err(Failure::usage("--audit-log is a directory").hint("name a file in it"));
         }
     }
-    let stored = DataDir::name_of(&RealDisk, &config.data_dir);
+    let stored = preflight::check(&DryRunDisk, &config.data_dir)
+        .and_then(|()| DataDir::name_of(&RealDisk, &config.data_dir));
     let marker = Mark::Superseded.path_in(&config.data_dir);
     let error = match (stored, config.place.name) {
         _ if marker.exists() => DataDirError::Superseded { marker },

@@ -84,6 +84,19 @@ fn a_directory_that_needs_version_1_is_refused_and_stays_unchanged() {
 }
 
 #[test]
+fn the_checks_before_a_start_report_a_directory_that_needs_version_1() {
+    for member in ["version-1-restored", "raised"] {
+        let node = unpack(member, "data");
+        assert_command_is_refused(
+            &node,
+            "serve --check --data-dir data --seeds 127.0.0.1 \
+             --cluster-secret the-secret-of-the-recorded-clusters",
+        );
+        assert_names_the_way_out(&node.try_run("doctor --data-dir data").stdout);
+    }
+}
+
+#[test]
 fn a_backup_of_version_1_is_refused() {
     let node = unpack("version-1.backup", "backup");
     let before = contents(node.dir());
