@@ -108,14 +108,21 @@ impl Flood {
             };
             vec![Action::Acquire(flood.acquire(0))]
         };
-        match step.choices.within(0..=5) {
-            0 => again(1, 0),
-            1 => again(1, 1_000),
-            2 => again(64, 0),
-            3 => vec![forced::set_limit(step)],
-            4 => vec![set_expiry(Some(0)), set_expiry(None)],
-            _ => Vec::new(),
-        }
+        // A probe is more likely if this flood is in its way.
+        let weight = |is_in_the_way| if is_in_the_way { 8 } else { 1 };
+        let has_lasting_waits = self.caller == KeyId(3) && self.window_ms > 10_000;
+        let probes = [
+            (1, again(1, 0)),
+            (1, again(1, 1_000)),
+            (1, again(64, 0)),
+            (weight(self.key == SEMAPHORE), vec![forced::set_limit(step)]),
+            (
+                weight(has_lasting_waits),
+                vec![set_expiry(Some(0)), set_expiry(None)],
+            ),
+            (1, Vec::new()),
+        ];
+        step.choices.weighted(&probes)
     }
 }
 
