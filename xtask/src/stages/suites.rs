@@ -55,7 +55,9 @@ pub(super) fn unit(workspace: &Workspace, _: Extent) -> Result<Found> {
     if workspace.has("cargo-nextest") {
         nextest(workspace, &targets, &[])?;
     } else {
-        cargo_test(workspace, &targets, &[])?;
+        // Many tests wait on sockets, and only one test binary runs at a time.
+        let threads = 3 * std::thread::available_parallelism().map_or(1, usize::from);
+        cargo_test(workspace, &targets, &[&format!("--test-threads={threads}")])?;
     }
     Ok(Found::Passed(format!("{count} tests")))
 }
