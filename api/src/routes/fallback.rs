@@ -8,6 +8,11 @@ use crate::contract::problem::Problem;
 /// Responds with 404, or with 400 if the path is a removed route. A client of such a route would
 /// take 404 to mean that its lock is free, or that its session has expired.
 pub(crate) async fn not_found(uri: Uri) -> Problem {
+    if uri.path() == "/admin/cluster/tokens" {
+        return Problem::invalid(
+            "join tokens were removed; start the node with --seeds, and run `evermind cluster add NAME`",
+        );
+    }
     match replacement(uri.path()) {
         Some(url) => Problem::invalid(removed(url)),
         None => unknown_path(),

@@ -81,6 +81,7 @@ async fn a_removed_url_names_its_replacement_and_changes_nothing() {
         ("DELETE", "/admin/locks/acme/k/waiters/8", 400, "/admin/waiters/{identity}/{ticket}?key="),
         ("POST", "/v1/sessions/ID/keepalive", 400, "/v1/sessions/keepalive"),
         ("DELETE", "/v1/sessions/ID", 400, "/v1/sessions/close"),
+        ("POST", "/admin/cluster/tokens", 400, "cluster add"),
     ];
     for (method, path, status, replacement) in removed {
         let bearer = if path.starts_with("/admin/") {
