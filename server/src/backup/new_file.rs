@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use evermind_process::exit::Failure;
 use evermind_process::file_owner::FileOwner;
-use evermind_storage::state_machine::BackupFile;
+use evermind_storage::state_machine::{BackupFile, SnapshotError};
 
 /// The file name suffix of a backup that is still being written.
 pub(super) const UNFINISHED: &str = ".unfinished";
@@ -73,7 +73,7 @@ impl NewFile {
         let synced = self.file.sync_all();
         synced.map_err(|error| failed(&self.path, &error))?;
         let verified = BackupFile::open(&self.unfinished).and_then(|backup| backup.verify());
-        verified.map_err(|error| incomplete(&error))?;
+        verified.map_err(|error| unverified(&error))?;
         self.rename().map_err(|error| failed(&self.path, &error))
     }
 
@@ -103,6 +103,16 @@ impl Drop for NewFile {
 }
 
 /// Returns the error for a downloaded backup that fails verification.
+pub(super) fn unverified(error: &SnapshotError) -> Failure {
+    match error {
+        SnapshotError::Unsupported(reason) => {
+            Failure::caused_by("the backup was not saved", error).hint(reason.hint())
+        }
+        _ => incomplete(error),
+    }
+}
+
+/// Returns the error for a download that another attempt may complete.
 pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
     Failure::caused_by("the downloaded backup is incomplete", error)
         .hint("nothing was saved: try again, or select another node with --url")
@@ -111,4 +121,18 @@ pub(super) fn incomplete(error: &dyn std::error::Error) -> Failure {
 fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::new(format!("cannot write {}: {error}", path.display()))
         .hint(crate::unwritable::hint(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use evermind_storage::codec::Unsupported;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_of_an_unsupported_version_is_not_called_incomplete() {
+        let failure = unverified(&SnapshotError::Unsupported(Unsupported::TooOld));
+        assert!(!failure.message.contains("incomplete"), "{failure:?}");
+        assert_eq!(failure.hint.unwrap(), Unsupported::TooOld.hint());
+    }
 }

@@ -10,7 +10,7 @@ use evermind_storage::state_machine::{
 };
 
 use super::bucket::{Bucket, object_key};
-use super::new_file::{NewFile, incomplete};
+use super::new_file::{NewFile, incomplete, unverified};
 
 /// The number of bytes that is read for the header of a backup in a bucket. A header has a few
 /// bytes for each member.
@@ -125,7 +125,7 @@ pub fn receive(
             return Err(incomplete(&io::Error::from(io::ErrorKind::FileTooLarge)));
         }
     }
-    let backup = BackupFile::from_bytes(bytes).map_err(|error| incomplete(&error))?;
-    backup.verify().map_err(|error| incomplete(&error))?;
+    let backup = BackupFile::from_bytes(bytes).map_err(|error| unverified(&error))?;
+    backup.verify().map_err(|error| unverified(&error))?;
     Ok(backup)
 }
