@@ -133,6 +133,6 @@ mod tests {
     fn a_backup_of_an_unsupported_version_is_not_called_incomplete() {
         let failure = unverified(&SnapshotError::Unsupported(Unsupported::TooOld));
         assert!(!failure.message.contains("incomplete"), "{failure:?}");
-        assert_eq!(failure.hint.unwrap(), Unsupported::TooOld.hint());
+        assert_eq!(failure.hint.as_deref(), Some(Unsupported::TooOld.hint()));
     }
 }
