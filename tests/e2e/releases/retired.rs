@@ -8,6 +8,8 @@
 //! | `raised` | that directory after `evermind cluster upgrade`, with its whole log |
 //! | `NAME.backup` | a backup of each |
 //! | `NAME-restored` | the directory that `evermind restore` made of that backup |
+//!
+//! The archive also has `0.1.0`, a data directory that release 0.1.0 itself wrote.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -71,7 +73,7 @@ fn assert_keeps_the_lock(node: &Node) {
 
 #[test]
 fn a_directory_that_needs_version_1_is_refused_and_stays_unchanged() {
-    for member in ["version-1", "version-1-restored", "raised"] {
+    for member in ["0.1.0", "version-1", "version-1-restored", "raised"] {
         let node = unpack(member, "data");
         let data = node.dir().join("data");
         let before = contents(&data);
