@@ -1,6 +1,7 @@
 //! The tests of `cargo test --workspace`, in three disjoint suites: [`unit()`], [`smoke`] and [`e2e`].
 
 use std::io::{self, IsTerminal as _};
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 
@@ -128,8 +129,18 @@ fn list(workspace: &Workspace, targets: &[&str]) -> Result<Vec<String>> {
 /// Options of both runners. An ignored test would look like a passed one.
 const TEST_OPTIONS: [&str; 4] = ["--no-fail-fast", "--", "--include-ignored", "--exact"];
 
+fn runner(workspace: &Workspace, subcommand: &[&str]) -> Command {
+    let mut command = workspace.cargo(subcommand);
+    command.args(["--workspace", "--locked"]);
+    // `.ci/run` asks for proptest's default, which takes two minutes longer.
+    if std::env::var_os("PROPTEST_CASES").is_none() {
+        command.env("PROPTEST_CASES", "32");
+    }
+    command
+}
+
 fn cargo_test(workspace: &Workspace, targets: &[&str], arguments: &[&str]) -> Result<()> {
-    let mut command = workspace.cargo(&["test", "--workspace", "--locked"]);
+    let mut command = runner(workspace, &["test"]);
     command
         .args(targets)
         .args(TEST_OPTIONS)
@@ -142,7 +153,7 @@ fn cargo_test(workspace: &Workspace, targets: &[&str], arguments: &[&str]) -> Re
 
 /// Runs each test in its own process, and stops one that hangs. Without `names`, runs all.
 fn nextest(workspace: &Workspace, targets: &[&str], names: &[&str]) -> Result<()> {
-    let mut command = workspace.cargo(&["nextest", "run", "--workspace", "--locked"]);
+    let mut command = runner(workspace, &["nextest", "run"]);
     if io::stderr().is_terminal() {
         // Its output goes through a pipe here, where it would switch off colours.
         command.args(["--color", "always"]);
