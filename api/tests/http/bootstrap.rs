@@ -7,7 +7,6 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Reply, Server, read_to_close};
 
