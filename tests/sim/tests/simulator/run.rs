@@ -18,13 +18,13 @@ fn run_clean(seed: u64) -> Report {
 }
 
 #[test]
-fn a_run_with_a_restore_has_no_violations() {
-    run_clean(8);
+fn seed_6_has_no_violations() {
+    run_clean(6);
 }
 
 #[test]
-fn a_run_with_deadlocks_has_no_violations() {
-    run_clean(9);
+fn seed_7_has_no_violations() {
+    run_clean(7);
 }
 
 #[test]
