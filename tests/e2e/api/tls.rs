@@ -237,10 +237,15 @@ fn a_running_cluster_changes_to_tls_then_its_ca_and_its_secret() {
         reload(&cluster, 2);
         fs::write(old.join("ca.crt"), &second).unwrap();
         reload(&cluster, 3);
-        // The connections were opened with the old CA's certificates.
-        for id in NODES {
-            assert!(cluster.log_says(id, "closing a peer connection", SOON));
-        }
+        // The connections were opened with the old CA's certificates. Either end can close one, so
+        // the last node to reload may have none left.
+        until("one node of each pair closes its connections", SOON, || {
+            let logs = NODES.map(|id| cluster.node(id).log_text());
+            let silent = logs
+                .iter()
+                .filter(|log| !log.contains("closing a peer connection"));
+            (silent.count() <= 1).then_some(())
+        });
 
         let before = fs::read_to_string(&secret).unwrap();
         let after = "another secret of this test cluster\n";
