@@ -113,7 +113,7 @@ pub(crate) fn run(
         let left: Vec<_> = left.map(|stage| stage.name).collect();
         println!(
             "left to .ci/run: {}; run one with --only NAME\n\
-             .ci/run also runs 100 simulated clusters, the seeded bugs, real faults and instruction counts",
+             .ci/run also runs 100 simulated clusters, the server's seeded bugs and real faults",
             left.join(", ")
         );
     }
