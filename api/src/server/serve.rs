@@ -82,8 +82,6 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
         () = shutdown => {}
     }
     let drained_by = Instant::now() + limits.drain_timeout;
-    let _ = stage.send(Stage::Leaving);
-    app.end_streams();
     // The kernel has already accepted these connections, and would reset them.
     let _ = timeout(
         BACKLOG_TIMEOUT,
@@ -91,6 +89,9 @@ pub async fn serve(mut listener: impl Listen, app: App, shutdown: impl Future<Ou
     )
     .await;
     drop((listener, stages));
+    // Only now: clients that are told to leave reconnect at once, and must be refused, not reset.
+    let _ = stage.send(Stage::Leaving);
+    app.end_streams();
     let left_by = drained_by.min(Instant::now() + limits.last_request_timeout);
     let drained = || async {
         stage.closed().await;
