@@ -4,7 +4,7 @@ import select
 import subprocess
 import time
 
-# Only a run that hangs waits this long. A client retries a call for 30 s.
+# Only a run that hangs waits this long.
 TIMEOUT_S = 90
 
 
