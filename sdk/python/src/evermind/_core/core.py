@@ -58,7 +58,6 @@ class Core:
         self.is_inherited = False
         """True in the child of a fork."""
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._random = ""
         self._close_requested = self.loop.create_future()
         # An eager task starts at once, and needs the fields above.
         self._supervisor = self.loop.create_task(self._supervise(), name="evermind")
@@ -67,11 +66,8 @@ class Core:
         _cores.add(self)
 
     def new_uuid(self) -> str:
-        """Return 128 random bits. One system call for each would slow down threads."""
-        if not self._random:
-            self._random = os.urandom(1024).hex()
-        uuid, self._random = self._random[:32], self._random[32:]
-        return uuid
+        """Return 128 random bits. Clones of a memory snapshot would share a stock of them."""
+        return os.urandom(16).hex()
 
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
         """Run a task that ends at the latest when the client is closed."""
