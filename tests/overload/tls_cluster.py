@@ -5,6 +5,7 @@ import random
 import re
 import signal
 import ssl
+import urllib.parse
 import urllib.request
 
 from cluster import clean_environment
@@ -64,9 +65,9 @@ class TlsCluster:
         while True:
             page = json.loads(self._get(node, f"/v1/locks?prefix={prefix}&limit=1000{cursor}"))
             count += len(page["locks"])
-            if not page.get("next"):
+            if not page["cursor"]:
                 return count
-            cursor = f"&after={page['next']}"
+            cursor = f"&cursor={urllib.parse.quote(page['cursor'])}"
 
     def _command(self, *arguments):
         return output(self._binary, *arguments, **self._options)
