@@ -1,6 +1,7 @@
 // Compares the self-renewing lock of an SDK with the usual lock libraries of its language.
 // See docs/internals/benchmarks.md.
 import { spawn } from 'node:child_process';
+import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
 
@@ -18,6 +19,8 @@ const { values: options } = parseArgs({
     'warm-up': { type: 'string' },
     // Evermind's client does not get the leader's address.
     followers: { type: 'boolean', default: false },
+    // Another checkout. Its SDK is the system `baseline`, and uses the same cluster.
+    baseline: { type: 'string' },
     // The first port of `evermind dev`.
     port: { type: 'string', default: '21600' },
     json: { type: 'boolean', default: false },
@@ -33,9 +36,12 @@ if (!process.env.EVERMIND_BIN) throw new Error('set EVERMIND_BIN to the path of 
 if (!systems.every((system) => language.systems.includes(system)))
   throw new Error(`systems: ${language.systems}`);
 
-/** Starts the servers and the client process of a system. */
+const servers = {};
+
+/** Starts a client process of a system, and the system's servers unless they are running. */
 async function startClient([program, ...args], system) {
-  const { addresses, env, readNodes } = await SERVERS[system](options);
+  servers[system] ??= await SERVERS[system](options);
+  const { addresses, env, readNodes } = servers[system];
   const child = spawn(program, [...args, system, ...addresses], {
     env: { ...ENVIRONMENT, ...env },
     stdio: ['pipe', 'pipe', 'inherit'],
@@ -80,7 +86,8 @@ function median(values) {
 /** Returns the medians of one system. Ratios are taken within a round. */
 function summarize(samples, system, callers) {
   const of = (name) => samples.filter((sample) => sample.system === name && sample.callers === callers);
-  const ratios = of('evermind').map(({ perSecond }, round) => perSecond / of(system)[round].perSecond);
+  const ratiosOf = (name) => of('evermind').map((sample, round) => sample[name] / of(system)[round][name]);
+  const ratios = ratiosOf('perSecond');
   const medianOf = (name, digits) => Number(median(of(system).map((sample) => sample[name])).toFixed(digits));
   return {
     system,
@@ -93,6 +100,7 @@ function summarize(samples, system, callers) {
           evermindRatio: Number(median(ratios).toFixed(2)),
           ratioMin: Number(Math.min(...ratios).toFixed(2)),
           ratioMax: Number(Math.max(...ratios).toFixed(2)),
+          cpuRatio: Number(median(ratiosOf('cpuMicros')).toFixed(2)),
         }),
   };
 }
@@ -106,9 +114,13 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stop().th
 
 try {
   const command = language.build();
-  for (const system of systems) {
-    const client = await startClient(command, system);
-    clients.set(system, client);
+  for (const system of systems) clients.set(system, await startClient(command, system));
+  if (options.baseline) {
+    const other = await import(resolve(options.baseline, 'benches/sdk/languages.mjs'));
+    clients.set('baseline', await startClient(other.LANGUAGES[options.language].build(), 'evermind'));
+    systems.push('baseline');
+  }
+  for (const client of clients.values()) {
     // A lone caller takes other code paths, which a JIT compiler must have seen too.
     for (const callers of counts) await measure(client, callers, options['warm-up'] / counts.length);
   }
