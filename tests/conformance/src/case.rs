@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cases");
 
@@ -27,6 +27,19 @@ pub(crate) struct Case {
     /// widen. If it fails and the machine stalled meanwhile, it runs again.
     #[serde(default)]
     pub(crate) tight: bool,
+    /// The calls of a `together` block must share a batch, also in a client that batches only when
+    /// a lane is full.
+    #[serde(default)]
+    pub(crate) needs_batch: bool,
+    /// Fields of the `connect` command. `"-"` removes a field.
+    #[serde(default)]
+    pub(crate) connect: Map<String, Value>,
+    /// Environment variables of the driver.
+    #[serde(default)]
+    pub(crate) env: Map<String, Value>,
+    /// The initial content of the case's file.
+    #[serde(default)]
+    pub(crate) file: String,
     pub(crate) steps: Vec<Value>,
 }
 

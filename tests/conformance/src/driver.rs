@@ -1,5 +1,6 @@
 //! The process of a driver.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use anyhow::{Context, Result};
 use evermind_harness::process::stripped;
 use serde_json::{Value, json};
 
-use crate::journal::{Journal, Log};
+use crate::journal::{FILLER, Journal, Log};
 
 /// A running driver, whose lines go into the journal. Dropping it kills the process.
 pub(crate) struct Driver {
@@ -24,6 +25,7 @@ impl Driver {
     /// Starts `words`. With `fakes_clock`, its wall clock follows [`Driver::set_clock`].
     pub(crate) fn start(
         words: &[String],
+        env: &BTreeMap<String, String>,
         files: PathBuf,
         fakes_clock: bool,
         journal: Arc<Journal>,
@@ -31,6 +33,7 @@ impl Driver {
         let mut command = stripped(Command::new(&words[0]));
         command
             .args(&words[1..])
+            .envs(env)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(File::create(files.with_extension("stderr"))?);
@@ -50,7 +53,12 @@ impl Driver {
             for line in stdout.lines().map_while(Result::ok) {
                 let parsed = serde_json::from_str(&line).ok().filter(Value::is_object);
                 let entry = parsed.unwrap_or_else(|| json!({ "unreadable": line }));
-                journal.add(Log::Reports, entry);
+                if !entry["id"]
+                    .as_str()
+                    .is_some_and(|id| id.starts_with(FILLER))
+                {
+                    journal.add(Log::Reports, entry);
+                }
             }
         });
         Ok(Self { child, files })

@@ -17,9 +17,10 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
     let mut secrets: Vec<&str> = credentials.to_vec();
     let mut operations = BTreeMap::new();
     // Otherwise a driver could avoid the checks that only apply to a client that batches.
-    let declared = journal.find(Log::Reports, &json!({"batches": true}));
+    let declared = journal.find(Log::Reports, &json!({"batches": "*"}));
+    let batches = declared.iter().any(|result| result["batches"] != false);
     ensure!(
-        !declared.is_empty() || requests.iter().all(|request| request["batched"] != true),
+        batches || requests.iter().all(|request| request["batched"] != true),
         "the client sent a batch, but the result of connect has no `batches`"
     );
     for request in &requests {

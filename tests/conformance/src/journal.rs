@@ -11,6 +11,10 @@ const ENTRIES_SHOWN: usize = 25;
 /// The characters of each entry that a failure shows.
 const ENTRY_CHARS_MAX: usize = 420;
 
+/// The key of a call that only fills a lane, and the start of its id. Its request is recorded with
+/// this path and without its other fields. Its result is not recorded.
+pub(crate) const FILLER: &str = "(filler)";
+
 #[derive(Clone, Copy)]
 pub(crate) enum Log {
     Requests,

@@ -3,6 +3,7 @@
 mod case;
 mod driver;
 mod expression;
+mod filler;
 mod invariants;
 mod journal;
 mod proxy;

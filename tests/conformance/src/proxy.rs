@@ -24,7 +24,7 @@ use self::message::Message;
 use self::operations::{Operation, Operations};
 use self::rule::Action;
 pub(crate) use self::rule::Rule;
-use crate::journal::{Journal, Log, matches};
+use crate::journal::{FILLER, Journal, Log, matches};
 
 /// One case opens more than 1,000 connections at once.
 const BACKLOG: u32 = 4_096;
@@ -81,6 +81,11 @@ impl Proxy {
         self.shared.rules.lock().push(rule);
     }
 
+    /// Adds a rule that takes precedence over all others.
+    pub(crate) fn add_first(&self, rule: Rule) {
+        self.shared.rules.lock().insert(0, rule);
+    }
+
     /// Removes the rules with this name. Fails if there is none.
     pub(crate) fn lift(&self, name: &str) -> Result<()> {
         ensure!(self.shared.has_rule(name), "no rule is named {name}");
@@ -124,9 +129,10 @@ impl Shared {
         let (from_client, mut to_client) = client.into_split();
         let mut from_client = BufReader::new(from_client);
         let mut cut_before = self.cut_before.subscribe();
+        let mut connection = None;
         loop {
             let request = Message::read(&mut from_client).await?;
-            let operations = self.admit(request, endpoint);
+            let operations = self.admit(request, endpoint, &mut connection);
             let (index, rule) = (operations.all[0].index, operations.rule());
             let cut_after = rule.cut_after.map_or(Duration::MAX, Duration::from_millis);
             let is_usable = tokio::select! {
@@ -149,14 +155,24 @@ impl Shared {
         }
     }
 
-    /// Records the operations of a request, and selects their rules.
-    fn admit(&self, request: Message, endpoint: usize) -> Operations {
+    /// Records the operations of a request, and selects their rules. The first request of a
+    /// connection gives it its number.
+    fn admit(
+        &self,
+        request: Message,
+        endpoint: usize,
+        connection: &mut Option<usize>,
+    ) -> Operations {
         let entries = request.entries(endpoint);
         let is_batch = entries[0]["batched"] == true;
         let mut rules = self.rules.lock();
         let first = self.journal.len(Log::Requests);
         let all = entries.into_iter().map(|mut entry| {
+            if entry["body"]["key"] == FILLER || entry["query"]["key"] == FILLER {
+                entry = json!({"path": FILLER, "target": FILLER});
+            }
             entry["request"] = json!(first);
+            entry["connection"] = json!(connection.get_or_insert(first));
             let rule = take_rule(&mut rules, &entry);
             if let Some(rule) = &rule {
                 entry["rule"] = json!(rule.name);

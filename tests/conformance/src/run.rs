@@ -1,5 +1,6 @@
 //! Runs the steps of one case.
 
+use std::fs;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ use tokio::runtime::Runtime;
 
 use crate::case::Case;
 use crate::driver::Driver;
-use crate::expression::{evaluate, expand, explain};
+use crate::expression::{evaluate, explain, plain};
+use crate::filler;
 use crate::invariants;
 use crate::journal::{Journal, Log, matches};
 use crate::proxy::Proxy;
@@ -23,6 +25,8 @@ use crate::scope::{Query, Scope};
 use crate::step::{Block, Call, Fault, Find, Http, Process, Simple, Step, WITHIN_MS};
 
 const POLL_EVERY: Duration = Duration::from_millis(25);
+/// The client's `timeout` unless a case sets it, so that a busy machine fails no call.
+const TIMEOUT_MS: u32 = 30_000;
 
 /// The resources that all cases share.
 pub(crate) struct Suite {
@@ -43,24 +47,34 @@ impl Suite {
         let journal = Arc::new(Journal::new());
         let nodes = &self.cluster.addresses()[..case.endpoints];
         let files = self.cluster.dir().join(&case.name);
+        let proxy = Proxy::start(&self.runtime, nodes, journal.clone())?;
+        let mut scope = Scope::new(journal.clone());
+        let file = files.with_extension("file");
+        scope.set("licenceKey", json!(licence.key));
+        scope.set("apiKey", json!(key));
+        scope.set("urls", json!(proxy.urls));
+        scope.set("file", json!(file));
+        fs::write(file, plain(&scope.expand(&json!(case.file))?))?;
+        let env = serde_json::from_value(scope.expand(&json!(case.env))?)?;
         let mut run = Run {
-            proxy: Proxy::start(&self.runtime, nodes, journal.clone())?,
-            driver: Driver::start(&self.driver, files, case.sets_clock(), journal.clone())?,
+            proxy,
+            driver: Driver::start(
+                &self.driver,
+                &env,
+                files,
+                case.sets_clock(),
+                journal.clone(),
+            )?,
             direct: self.cluster.client_with(1, &key),
-            scope: Scope::new(journal.clone()),
+            scope,
             calls: 0,
             together: None,
+            fills_lanes: false,
             cluster: &self.cluster,
             licence: &licence,
         };
-        (run.scope.values).insert("licenceKey".to_owned(), json!(licence.key));
-        run.scope.values.insert("apiKey".to_owned(), json!(key));
-        let urls = &run.proxy.urls;
-        let connect = json!({"op": "connect", "endpoints": urls, "apiKey": key, "gives": "ok"});
-        let connected = run.step(&connect);
+        let connected = run.connect(case);
         drop(starting);
-        let batches = run.scope.lookup("#1.batches").unwrap_or(json!(false));
-        run.scope.values.insert("batches".to_owned(), batches);
         connected
             .and_then(|()| run.steps(&case.steps))
             .and_then(|()| invariants::check(&journal, &[&key, &licence.key]))
@@ -81,11 +95,32 @@ struct Run<'a> {
     calls: usize,
     /// The commands of the `together` block that is running.
     together: Option<Vec<Value>>,
+    /// The lanes are filled before the commands of a `together` block are sent.
+    fills_lanes: bool,
     cluster: &'a TestCluster,
     licence: &'a Licence,
 }
 
 impl Run<'_> {
+    fn connect(&mut self, case: &Case) -> Result<()> {
+        let mut command = case.connect.clone();
+        command.insert("op".to_owned(), json!("connect"));
+        command.insert("gives".to_owned(), json!("ok"));
+        command.entry("endpoints").or_insert(json!("${urls}"));
+        command.entry("apiKey").or_insert(json!("${apiKey}"));
+        command.entry("timeout").or_insert(json!(TIMEOUT_MS));
+        command.retain(|_, value| *value != "-");
+        self.step(&command.into())?;
+        let declared = self.scope.lookup("#1")?;
+        let when_full = declared["batches"] == "whenFull";
+        self.fills_lanes = when_full && case.needs_batch;
+        let batches = when_full || declared["batches"] == true;
+        self.scope.set("batches", json!(batches));
+        let refuses_reentry = declared["refusesReentry"] == true;
+        self.scope.set("refusesReentry", json!(refuses_reentry));
+        Ok(())
+    }
+
     fn steps(&mut self, steps: &[Value]) -> Result<()> {
         for step in steps {
             if step.get("steps").is_some() {
@@ -109,7 +144,7 @@ impl Run<'_> {
             ensure!(outer.is_none(), "`together` is nested");
         }
         let repeat = block.repeat.unwrap_or_default();
-        let rows = match expand(&repeat, &|name| self.scope.lookup(name))? {
+        let rows = match self.scope.expand(&repeat)? {
             Value::Null => self.steps(&block.steps).map(|()| Vec::new())?,
             Value::Array(rows) => rows,
             count => (0..count.as_u64().context("repeat")?)
@@ -123,12 +158,17 @@ impl Run<'_> {
             values.extend(block.name.clone().map(|name| (name, row.clone())));
             (self.steps(&block.steps)).with_context(|| format!("row {row}"))?;
         }
-        let commands = self.together.take_if(|_| block.together);
-        commands.map_or(Ok(()), |commands| self.driver.send(&commands.into()))
+        match self.together.take_if(|_| block.together) {
+            Some(commands) if self.fills_lanes => {
+                filler::send(commands, &mut self.driver, &self.proxy, &self.scope.journal)
+            }
+            Some(commands) => self.driver.send(&commands.into()),
+            None => Ok(()),
+        }
     }
 
     fn step(&mut self, step: &Value) -> Result<()> {
-        match Step::parse(expand(step, &|name| self.scope.lookup(name))?)? {
+        match Step::parse(self.scope.expand(step)?)? {
             Step::Call(call) => self.call(call)?,
             Step::Result(step) => self.result(&step.result, &step.gives, step.within)?,
             Step::Rule(rule) => self.proxy.add(*rule),
@@ -150,6 +190,11 @@ impl Run<'_> {
                 Ok(())
             })?,
             Simple::Lift(name) => self.proxy.lift(&name)?,
+            Simple::Write(content) => fs::write(plain(&self.scope.lookup("file")?), content)?,
+            Simple::Warns(text) => retry(None, || {
+                ensure!(self.driver.stderr().contains(&text), "it is not on stderr");
+                Ok(())
+            })?,
             Simple::Clock(offset_seconds) => self.driver.set_clock(offset_seconds)?,
             Simple::OpenRequests(Fault::Cut) => self.proxy.cut(),
             Simple::OpenRequests(Fault::Freeze) => self.proxy.freeze(),

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
+use crate::expression::expand;
 use crate::journal::{Journal, Log};
 
 /// The time by which a busy machine may delay a client, in ms. Only upper bounds need it.
 const SLACK_MS: u32 = 2_000;
+/// The time by which the proxy may notice a closed request later than its replacement, in ms.
+const OVERLAP_MS: f64 = 500.0;
 
 /// Selects entries of the journal. It is evaluated at each use, so it also finds later entries.
 pub(crate) struct Query {
@@ -40,6 +43,15 @@ impl Scope {
         entries
     }
 
+    pub(crate) fn set(&mut self, name: &str, value: Value) {
+        self.values.insert(name.to_owned(), value);
+    }
+
+    /// Replaces each `${expression}` in the strings of `value`.
+    pub(crate) fn expand(&self, value: &Value) -> Result<Value> {
+        expand(value, &|name| self.lookup(name))
+    }
+
     /// Returns the value of a name such as `a.remaining` or `x.0.body.key`. Fails if it has none.
     pub(crate) fn lookup(&self, name: &str) -> Result<Value> {
         let path: Vec<&str> = name.split('.').collect();
@@ -57,6 +69,7 @@ fn of_entries(entries: Vec<Value>, path: &[&str]) -> Option<Value> {
     match path {
         ["count"] => Some(json!(entries.len())),
         ["open"] => Some(json!(entries.iter().filter(is_open).count())),
+        ["most_open"] => Some(json!(most_open(&entries))),
         ["distinct", field @ ..] => {
             let values = (entries.iter()).map(|entry| Some(descend(entry, field)?.to_string()));
             Some(json!(values.collect::<Option<BTreeSet<_>>>()?.len()))
@@ -69,6 +82,18 @@ fn of_entries(entries: Vec<Value>, path: &[&str]) -> Option<Value> {
         ["last", field @ ..] => descend(entries.last()?, field),
         _ => descend(&Value::Array(entries), path),
     }
+}
+
+/// Returns the most HTTP requests that were open together for `OVERLAP_MS`, or are still open.
+fn most_open(entries: &[Value]) -> usize {
+    let span = |entry: &Value| {
+        let end = entry["closed"].as_f64().unwrap_or(f64::INFINITY) - OVERLAP_MS;
+        Some((entry["request"].as_u64()?, entry["at"].as_f64()?..end))
+    };
+    let spans: BTreeMap<_, _> = entries.iter().filter_map(span).collect();
+    let open_at = |at: f64| spans.values().filter(|span| span.contains(&at)).count();
+    let counts = spans.values().map(|span| open_at(span.start));
+    counts.max().unwrap_or(0)
 }
 
 fn descend(value: &Value, path: &[&str]) -> Option<Value> {

@@ -93,6 +93,8 @@ pub(crate) enum Simple {
     Sleep(f64),
     Charged(Value),
     Lift(String),
+    Write(String),
+    Warns(String),
     Clock(i64),
     OpenRequests(Fault),
     Driver(Process),

@@ -154,6 +154,8 @@ impl Message {
             let entry = json!({
                 "endpoint": endpoint, "target": target, "path": path, "query": query,
                 "body": body, "batched": batched, "cluster": self.cluster(),
+                "authorization": self.header("authorization"),
+                "traceparent": self.header("traceparent"), "userAgent": self.header("user-agent"),
             });
             with_number(entry, number)
         };
