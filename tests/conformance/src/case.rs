@@ -23,7 +23,7 @@ pub(crate) struct Case {
     /// The approximate duration. It only decides the order in which cases start.
     #[serde(default)]
     pub(crate) seconds: u32,
-    /// The case depends on a time limit of 1 to 2 s in the client or the node, which no slack can
+    /// The case depends on a time limit of 1 to 3 s in the client or the node, which no slack can
     /// widen. If it fails and the machine stalled meanwhile, it runs again.
     #[serde(default)]
     pub(crate) tight: bool,
