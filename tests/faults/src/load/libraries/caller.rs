@@ -11,8 +11,8 @@ use super::judge::Holding;
 use super::kind::{Kind, LEASE_MS, WAIT_MS};
 
 /// The number of uncontended locks that start and end together with each lock, so that the library
-/// batches. The Java client batches only while two requests are in progress.
-const COMPANIONS: usize = 4;
+/// batches. Some libraries batch only the releases that exceed their lane of 4 requests.
+const COMPANIONS: usize = 7;
 /// Only a long wait or hold renews the companions. Renewals do not slow down with the cluster, so
 /// frequent renewals would overload a busy machine.
 const COMPANION_LEASE_MS: u64 = 6_000;

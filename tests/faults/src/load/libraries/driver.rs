@@ -17,7 +17,7 @@ use super::POLL;
 use crate::cluster::Cluster;
 use crate::load::Load;
 
-/// Longer than any call: a library retries for 30 s, and an acquire also waits.
+/// Longer than any call. A campaign has no time limit, and lasts through a whole fault.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(90);
 
 /// The receivers of the outstanding results, by command id. `None` once the driver has exited.
@@ -55,7 +55,6 @@ impl<'a> Driver<'a> {
             // The nodes of some rows are not on loopback.
             .envs(["NO_PROXY", "no_proxy"].map(|name| (name, "*")))
             .envs(ca_file.map(|file| ("EVERMIND_CA_FILE", file)))
-            .envs(ca_file.map(|file| ("NODE_EXTRA_CA_CERTS", file)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log.expect("a file for the driver's log"))
