@@ -136,6 +136,7 @@ impl Scenario {
             keys: key().into(),
             holder: uuid(holder),
             idempotency: None,
+            after_ms: 0,
         }))
     }
 
@@ -160,6 +161,7 @@ impl Scenario {
             keys: key().into(),
             holder: uuid(holder),
             idempotency: Some(operation),
+            after_ms: 0,
         }));
     }
 
