@@ -59,20 +59,19 @@ func NewLock(client *evermind.Client, key, identity string) (*Lock, error) {
 // The context ends with parent or with the current term. If the lease expired or the cluster refused
 // a renewal, the cause matches [evermind.ErrLockLost]; the elector itself goes on for up to
 // RenewDeadline. If this candidate is not the leader, the context has ended and the token is 0.
+//
+// Term may be called in each Reconcile. It keeps memory only for each cancellable ancestor, until
+// that ancestor or the term ends.
 func (l *Lock) Term(parent context.Context) (context.Context, int64) {
+	cause := errNotLeading
+	if t := l.current(); t != nil {
+		if cause = context.Cause(t.ctx); cause == nil {
+			return t.contexts.join(parent), t.token
+		}
+	}
 	ctx, cancel := context.WithCancelCause(parent)
-	t := l.current()
-	if t == nil {
-		cancel(errNotLeading)
-		return ctx, 0
-	}
-	if t.ctx.Err() != nil {
-		cancel(context.Cause(t.ctx))
-		return ctx, 0
-	}
-	stop := context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })
-	context.AfterFunc(ctx, func() { stop() })
-	return ctx, t.token
+	cancel(cause)
+	return ctx, 0
 }
 
 // Get returns the record of the lock's holder, or a Kubernetes NotFound error if the lock is free.

@@ -19,10 +19,11 @@ var (
 )
 
 // A term is one grant, under a uuid of its own. Only the elector renews it, so the lease of an
-// elector that is stuck expires. Other goroutines may use only token and ctx.
+// elector that is stuck expires. Other goroutines may use only token, ctx and contexts.
 type term struct {
-	token int64
-	ctx   context.Context // ends with the term
+	token    int64
+	ctx      context.Context // ends with the term
+	contexts joiner
 
 	client  *evermind.Client
 	grant   evermind.Grant
@@ -39,6 +40,7 @@ func beginTerm(ctx context.Context, client *evermind.Client, key, owner string, 
 	}
 	t := &term{token: grant.Token, client: client, grant: grant, started: time.Now()}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
+	t.contexts.term = t.ctx
 	t.expiry = time.AfterFunc(grant.Remaining(), func() { t.cancel(errExpired) })
 	if !t.isFresh(lease) {
 		if err := t.renew(ctx, lease); err != nil {
