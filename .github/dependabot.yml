@@ -24,7 +24,8 @@ updates:
     schedule:
       interval: monthly
   - package-ecosystem: gomod
-    directories: [/sdk/go, /sdk/go/integrations/*, /sdk/go/examples/*]
+    # Not the integrations: they require the oldest versions that they work with.
+    directories: [/sdk/go, /sdk/go/examples/*]
     schedule:
       interval: monthly
   - package-ecosystem: maven

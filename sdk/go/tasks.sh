@@ -5,7 +5,9 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 
 # The modules of `lint` and `test`, and the modules that take too long to compile for them.
 modules=(. tests integrations/evermindcron)
-nightly_modules=(examples/fencing integrations/evermindk8s)
+nightly_modules=(examples/fencing)
+# Kubernetes compiles much faster without optimisation.
+unoptimised='-gcflags=k8s.io/...=-N -l -dwarf=false'
 
 # Runs the tests of modules with the race detector, and prints the counts last.
 run_tests() {
@@ -21,6 +23,31 @@ run_tests() {
   return "$status"
 }
 
+# Runs `go test ARGUMENTS` in an integration, with further requirements in a copy of its go.mod.
+# Usage: test_with INTEGRATION 'MODULE@VERSION...' ARGUMENTS...
+test_with() (
+  cd "integrations/$1"
+  echo "$1 with $2"
+  read -ra requirements <<<"$2"
+  copy=$(mktemp -d)
+  trap 'rm -r "$copy"' EXIT
+  cp go.mod go.sum "$copy"
+  go get -modfile="$copy/go.mod" "${requirements[@]}"
+  go test -modfile="$copy/go.mod" -mod=mod -vet=off -count=1 "${@:3}"
+)
+
+# Each go.mod has the oldest supported versions, because `go get` imposes them on the application.
+# The newest supported versions are named here.
+hosts() {
+  local runtime=sigs.k8s.io/controller-runtime
+  go -C integrations/evermindk8s vet -race "$unoptimised" .
+  # This version has the dependencies of our go.mod. If they were raised, it would not compile.
+  test_with evermindk8s $runtime@v0.15.0 -race "$unoptimised" . ./testdata/manager
+  test_with evermindk8s $runtime@v0.25.3 "$unoptimised" . ./testdata/manager
+  run_tests integrations/evermindcron
+  test_with evermindcron github.com/go-co-op/gocron/v2@v2.23.2 -race .
+}
+
 case "${1:-}" in
   lint)
     unformatted=$(gofmt -l .)
@@ -34,14 +61,16 @@ case "${1:-}" in
     go -C examples/guides vet ./...
     ;;
   test)
-    echo "not run: ${nightly_modules[*]} (slow to compile); run sdk/go/tasks.sh nightly"
+    echo "not run: ${nightly_modules[*]} integrations/evermindk8s (slow to compile); run sdk/go/tasks.sh nightly"
     run_tests "${modules[@]}"
     ;;
   nightly)
     for system in darwin windows; do GOOS=$system go vet . ./evermindtest; done
     for module in "${nightly_modules[@]}"; do go -C "$module" vet -race ./...; done
+    hosts
     run_tests . "${nightly_modules[@]}"
     ;;
+  hosts) hosts ;;
   driver)
     # A data race ends the driver, and so fails its case.
     go build -race -o internal/conformance/driver ./internal/conformance

@@ -71,6 +71,21 @@ func TestLongJobKeepsItsLock(t *testing.T) {
 	equal(t, "runs of the next tick", tick(b), 1)
 }
 
+// At shutdown, older versions of gocron unlock with the job's cancelled context.
+func TestShutdownReleasesTheLock(t *testing.T) {
+	job := newKey(t)
+	client := server.Client(t)
+	locker, err := evermindcron.NewLocker(client, time.Hour)
+	must(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	lock, err := locker.Lock(ctx, job)
+	cancel()
+	must(t, err)
+	_ = lock.Unlock(ctx)
+	client.Close()
+	equal(t, "released", holder(t, job).Released, true)
+}
+
 func TestUnresponsiveClusterSkipsTheTick(t *testing.T) {
 	job := newKey(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")

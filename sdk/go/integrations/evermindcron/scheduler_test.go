@@ -44,14 +44,21 @@ func TestMain(m *testing.M) {
 // which scheduler reaches a tick first. Leases run in real time.
 type scheduler struct {
 	t        *testing.T
-	clock    *clockwork.FakeClock
+	clock    fakeClock
 	jobs     int
 	outcomes chan bool // for each job and tick: true after a run and its unlock, false after a skip
 }
 
+// fakeClock fits clockwork.FakeClock, which is an interface in version 0.4 and a struct in 0.5.
+type fakeClock interface {
+	clockwork.Clock
+	Advance(time.Duration)
+	BlockUntilContext(context.Context, int) error
+}
+
 // start starts a scheduler with one of locker and elector. Each job runs task.
 func start(t *testing.T, locker gocron.Locker, elector gocron.Elector, task func(), jobs ...string) *scheduler {
-	s := &scheduler{t: t, clock: clockwork.NewFakeClock(), jobs: len(jobs), outcomes: make(chan bool, 64)}
+	s := &scheduler{t: t, clock: any(clockwork.NewFakeClock()).(fakeClock), jobs: len(jobs), outcomes: make(chan bool, 64)}
 	option := gocron.WithDistributedElector(elector)
 	if locker != nil {
 		option = gocron.WithDistributedLocker(reportingLocker{locker, s})

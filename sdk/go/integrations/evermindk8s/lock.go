@@ -75,13 +75,11 @@ func (l *Lock) Term(parent context.Context) (context.Context, int64) {
 }
 
 // Get returns the record of the lock's holder, or a Kubernetes NotFound error if the lock is free.
-// A leader gets its own record, or the error of its last renewal, without a request.
+// A leader gets its own record, or the reason why its term has ended, without a request.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	if t := l.current(); t != nil {
-		// With ReleaseOnCancel, an elector that failed to renew calls Get and Update before it
-		// cancels the leader's work. A request that hangs here would let the work outlast the
-		// lease, and a release would admit the next leader too early. An error prevents both.
-		if err := t.failure(); err != nil {
+		// A failed renewal is no error here: before client-go 0.30, each retry begins with Get.
+		if err := context.Cause(t.ctx); err != nil {
 			return nil, nil, err
 		}
 		return record(l.identity, t.grant.Remaining(), time.Since(t.started))
@@ -114,6 +112,12 @@ func (l *Lock) Update(ctx context.Context, ler resourcelock.LeaderElectionRecord
 	if ler.HolderIdentity == "" {
 		if t == nil {
 			return nil
+		}
+		// With ReleaseOnCancel, an elector that failed to renew calls Update before it cancels the
+		// leader's work. A request that hangs here would let the work outlast the lease, and a
+		// release would admit the next leader too early. An error prevents both.
+		if err := t.failure(); err != nil {
+			return err
 		}
 		return t.release(ctx)
 	}

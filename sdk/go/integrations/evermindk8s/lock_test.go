@@ -24,7 +24,7 @@ func TestLeaderOutlastsItsLease(t *testing.T) {
 	observer, since := server.Client(t), time.Now()
 	e.await("more than a lease", func() bool { return time.Since(since) > short.lease+2*time.Second })
 
-	holder, err := observer.Get(t.Context(), e.key)
+	holder, err := observer.Get(context.Background(), e.key)
 	e.must(err)
 	if holder.Owner != "a" || holder.Token != first.token || first.ctx.Err() != nil {
 		t.Errorf("the holder is %+v; want a with token %d", holder, first.token)
@@ -96,8 +96,8 @@ func TestTermEndsWithTheLeaseIfTheElectorIsStuck(t *testing.T) {
 	lock, err := evermindk8s.NewLock(server.Client(t), e.key, "a")
 	e.must(err)
 	record := resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 3}
-	e.must(lock.Create(t.Context(), record))
-	ctx, _ := lock.Term(t.Context())
+	e.must(lock.Create(context.Background(), record))
+	ctx, _ := lock.Term(context.Background())
 	b := e.candidate("b", long, true).run()
 	b.awaitTerm()
 	receive(t, "the end of the term", ctx.Done())
@@ -107,7 +107,7 @@ func TestTermEndsWithTheLeaseIfTheElectorIsStuck(t *testing.T) {
 
 	b.cancel()
 	b.awaitStop()
-	if err := lock.Update(t.Context(), record); !errors.Is(err, evermind.ErrLockLost) {
+	if err := lock.Update(context.Background(), record); !errors.Is(err, evermind.ErrLockLost) {
 		t.Errorf("the renewal of a lost term returned %v", err)
 	}
 }
@@ -173,6 +173,22 @@ func TestLostResponsesDoNotEndTheTerm(t *testing.T) {
 	}
 }
 
+func TestFailedRenewalIsRepeated(t *testing.T) {
+	e := newElection(t)
+	a := e.candidate("a", long, true)
+	a.inject(func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		// The client does not retry this status, so the elector must.
+		if r.URL.Path == "/lock/extend" && a.extends.Load() == 1 {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		forward.ServeHTTP(w, r)
+	})
+	term := a.run().awaitTerm()
+	e.await("further renewals", func() bool { return a.extends.Load() >= 3 })
+	e.must(context.Cause(term.ctx))
+}
+
 func TestSlowResponsesAreAddedToTheLease(t *testing.T) {
 	e := newElection(t)
 	// A read of an idle cluster can overstate the lease by 1 s, so the latency must be well above that.
@@ -188,9 +204,9 @@ func TestSlowResponsesAreAddedToTheLease(t *testing.T) {
 	lock, err := evermindk8s.NewLock(a.connect(), e.key, "a")
 	e.must(err)
 	observer := server.Client(t)
-	e.must(lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 20}))
+	e.must(lock.Create(context.Background(), resourcelock.LeaderElectionRecord{HolderIdentity: "a", LeaseDurationSeconds: 20}))
 	returned := time.Now()
-	holder, err := observer.Get(t.Context(), e.key)
+	holder, err := observer.Get(context.Background(), e.key)
 	e.must(err)
 	if left := holder.ExpiresIn + time.Since(returned); left < lease*88/100 {
 		t.Errorf("Create returned with only %v of the lease left", left)
@@ -205,10 +221,10 @@ func TestWrongArguments(t *testing.T) {
 		}
 	}
 	lock, _ := evermindk8s.NewLock(client, "key", "a")
-	if err := lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a"}); !errors.Is(err, evermind.ErrInvalid) {
+	if err := lock.Create(context.Background(), resourcelock.LeaderElectionRecord{HolderIdentity: "a"}); !errors.Is(err, evermind.ErrInvalid) {
 		t.Errorf("a lease below 1 s returned %v", err)
 	}
-	if ctx, token := lock.Term(t.Context()); ctx.Err() == nil || token != 0 {
+	if ctx, token := lock.Term(context.Background()); ctx.Err() == nil || token != 0 {
 		t.Errorf("a candidate has a term, with token %d", token)
 	}
 }
