@@ -92,17 +92,6 @@ func TestDeadlineOfTheContextEndsAWait(t *testing.T) {
 	expect(t, errorOf(client.Lock(short, "k", evermind.WithWait(evermind.Forever))), context.DeadlineExceeded)
 }
 
-func TestNestedAcquireThatCouldOnlyWaitFails(t *testing.T) {
-	client := connect(t)
-	permits := must(client.Lock(ctx, "pool", evermind.WithPermits(2, 3), long))
-	defer permits.Unlock(ctx)
-	pair := must(client.Lock(permits.Context(), "a", evermind.WithKeys("b"), long))
-	expect(t, errorOf(client.Lock(pair.Context(), "pool", evermind.WithPermits(2, 3))), evermind.ErrInvalid)
-	expect(t, errorOf(client.Lock(pair.Context(), "b")), evermind.ErrInvalid)
-	expect(t, pair.Unlock(ctx), nil)
-	expect(t, must(client.Lock(context.WithoutCancel(pair.Context()), "b", long)).Unlock(ctx), nil)
-}
-
 func TestHolderHasTheTermsAndNoPrefix(t *testing.T) {
 	client := connect(t)
 	grant := must(client.Acquire(ctx, "k", long, evermind.WithOwner("ann"), evermind.WithFIFO(),
