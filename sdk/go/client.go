@@ -3,132 +3,107 @@ package evermind
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"maps"
-	"os"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"evermind.sh/evermind/internal/lease"
+	"evermind.sh/evermind/internal/reload"
 	"evermind.sh/evermind/internal/tasks"
 	"evermind.sh/evermind/internal/transport"
 	"evermind.sh/evermind/internal/waits"
 )
 
-// Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.
-type Config struct {
-	// APIKey authenticates the client. The default is $EVERMIND_API_KEY.
-	APIKey string
-	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port. The client
-	// starts at a random node and stays with a node that responds. The default is the comma-separated
-	// $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". HTTP_PROXY is ignored.
-	Endpoints []string
-	// CAFile is the path of the PEM certificates to trust instead of the system's. The default is
-	// $EVERMIND_CA_FILE. It is ignored if TLS has RootCAs.
-	CAFile string
-	// TLS optionally has further settings, such as a client certificate.
-	TLS *tls.Config
-	// Prefix is added to every key, and removed from the keys in results.
-	Prefix string
-	// Owner is the label that other clients see on locks and sessions: up to 128 bytes. The default
-	// is user@host:pid.
-	Owner string
-	// Logger optionally gets retries at level Info, and losses and failed releases at level Warn.
-	Logger *slog.Logger
-}
+// Version is the version of this module, which requests carry in their User-Agent.
+const Version = "0.2.0"
 
-// Format prints the configuration without its secrets, for every verb.
-func (c Config) Format(state fmt.State, _ rune) {
-	fmt.Fprintf(state, "{Endpoints:%v CAFile:%s Prefix:%s Owner:%s}", c.Endpoints, c.CAFile, c.Prefix, c.Owner)
-}
-
-// LogValue implements [slog.LogValuer], and omits the secrets.
-func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(c)) }
-
-func (c Config) transport(apiKey string) (*transport.Transport, error) {
-	if len(c.Endpoints) == 0 {
-		c.Endpoints = strings.Fields(strings.ReplaceAll(os.Getenv("EVERMIND_BASE_URL"), ",", " "))
-	}
-	if len(c.Endpoints) == 0 {
-		c.Endpoints = []string{"http://127.0.0.1:7601", "http://127.0.0.1:7602", "http://127.0.0.1:7603"}
-	}
-	config := cmp.Or(c.TLS.Clone(), &tls.Config{})
-	if file := cmp.Or(c.CAFile, os.Getenv("EVERMIND_CA_FILE")); file != "" && config.RootCAs == nil {
-		pem, err := os.ReadFile(file)
-		if err != nil {
-			return nil, &Error{Code: "invalid_request", Message: "cannot read the CA file", cause: err}
-		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, invalid("the CA file %s has no PEM certificate", file)
-		}
-	}
-	t, err := transport.New(c.Endpoints, apiKey, config, c.Logger)
-	if err != nil {
-		return nil, invalid("%v", err)
-	}
-	return t, nil
-}
+const (
+	// The time in which holders can unlock while the client is being closed.
+	unlockGrace = 2 * time.Second
+	// The time limit of renewals and of a watcher's reads, which start again after it.
+	backgroundTimeout = 30 * time.Second
+)
 
 // Client is a client of one cluster. It is safe for concurrent use.
 type Client struct {
 	transport     *transport.Transport
 	prefix, owner string
-	log           *slog.Logger
-	tasks         tasks.Group // Acquires, renewals and background releases.
+	timeout       time.Duration
+	telemetry     *telemetry
+	tasks         tasks.Group // Acquires, renewals, releases and reports of losses.
 	waits         waits.Slots
+	monitor       lease.Monitor
 	close         sync.Once
+
+	backgroundReleases atomic.Int32
 
 	mu       sync.Mutex
 	closed   bool
-	locks    map[*Lock]struct{}
-	sessions map[*Session]struct{}
+	locks    map[*hold]struct{}
+	sessions map[*session]struct{}
 }
 
 // New returns a client, without connecting. It fails with [ErrInvalid] if config is wrong or no API
 // key is set.
 func New(config Config) (*Client, error) {
-	apiKey := cmp.Or(config.APIKey, strings.TrimSpace(os.Getenv("EVERMIND_API_KEY")))
-	if apiKey == "" || !isVisibleASCII(apiKey) {
-		return nil, invalid("the API key is missing or malformed; set Config.APIKey or EVERMIND_API_KEY")
-	}
-	t, err := config.transport(apiKey)
+	apiKey, err := config.apiKey()
 	if err != nil {
 		return nil, err
 	}
-	return &Client{
-		transport: t, prefix: config.Prefix, owner: cmp.Or(config.Owner, defaultOwner()), log: config.Logger,
-		locks: map[*Lock]struct{}{}, sessions: map[*Session]struct{}{},
-	}, nil
+	return newClient(config, apiKey)
 }
 
-func isVisibleASCII(text string) bool {
-	return !strings.ContainsFunc(text, func(r rune) bool { return r < '!' || r > '~' })
-}
-
-// defaultOwner returns user@host:pid, or "" if the server might refuse that.
-func defaultOwner() string {
-	host, _ := os.Hostname()
-	user := cmp.Or(os.Getenv("USER"), os.Getenv("USERNAME"))
-	owner := strings.TrimPrefix(fmt.Sprintf("%s@%s:%d", user, host, os.Getpid()), "@")
-	if len(owner) > 128 || !isVisibleASCII(owner) {
-		return ""
+func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
+	if err := config.validate(); err != nil {
+		return nil, err
 	}
-	return owner
+	roots, err := config.rootCAs()
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{
+		prefix:    config.Prefix,
+		owner:     cmp.Or(config.Owner, defaultOwner()),
+		timeout:   cmp.Or(config.Timeout, defaultTimeout),
+		telemetry: &telemetry{hook: config.Hook, trace: config.TraceParent, logger: config.Logger},
+		locks:     map[*hold]struct{}{},
+		sessions:  map[*session]struct{}{},
+	}
+	c.transport, err = transport.New(transport.Config{
+		Endpoints:    config.endpoints(),
+		APIKey:       apiKey,
+		Timeout:      c.timeout,
+		UserAgent:    "evermind-go/" + Version,
+		TLS:          config.TLS.Clone(),
+		RootCAs:      roots,
+		RoundTripper: config.RoundTripper,
+		TraceParent:  c.telemetry.traceParent,
+		OnRetry:      c.telemetry.retrying,
+	})
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	return c, nil
 }
 
-// Close ends all goroutines and connections of the client, within about 4 s even without a network.
-// Pending and later calls fail with [ErrClosed]. The result is always nil.
+// Format describes the client for every verb, without reading state that changes.
+func (c *Client) Format(state fmt.State, _ rune) {
+	fmt.Fprintf(state, "{Prefix:%s Owner:%s}", c.prefix, c.owner)
+}
+
+// Close ends all goroutines and connections of the client. It waits for pending releases for at most
+// [Config.Timeout]. Other pending calls, and later calls, fail with [ErrClosed]. The result is nil.
 //
 // Close cancels the contexts of all locks and sessions, but never releases a lock that may be in
-// use. Holders get 2 s to unlock. After that their locks, and the sessions of these locks, are left
-// to expire. The other sessions are closed.
+// use. Holders get 2 s to unlock, or two thirds of the timeout if that is less. After that their
+// locks, and the sessions of these locks, are left to expire. The other sessions are closed.
 func (c *Client) Close() error {
 	c.close.Do(func() {
+		deadline := time.Now().Add(c.timeout)
 		c.mu.Lock()
 		c.closed = true
 		locks, sessions := slices.Collect(maps.Keys(c.locks)), maps.Clone(c.sessions)
@@ -140,7 +115,7 @@ func (c *Client) Close() error {
 		for _, lock := range locks {
 			lock.expire(closed())
 		}
-		patience, cancel := context.WithTimeout(context.Background(), releaseMax)
+		patience, cancel := context.WithTimeout(context.Background(), min(unlockGrace, c.timeout*2/3))
 		defer cancel()
 		for _, lock := range locks {
 			select {
@@ -150,23 +125,13 @@ func (c *Client) Close() error {
 			}
 		}
 		for session := range sessions {
-			c.tasks.Go(func() { _ = session.Close(context.Background()) })
+			c.tasks.Go(func() { _ = session.close(context.Background()) })
 		}
-		c.tasks.Close()
+		c.tasks.Wait(time.Until(deadline))
 		c.transport.Close()
+		c.tasks.Wait(100 * time.Millisecond) // For the warnings about unconfirmed releases.
 	})
 	return nil
-}
-
-// warn logs an error, unless closing the client caused it.
-func (c *Client) warn(message string, err error) {
-	select {
-	case <-c.transport.Draining():
-	default:
-		if c.log != nil {
-			c.log.Warn("evermind: "+message, "error", err)
-		}
-	}
 }
 
 // pause waits for d. It fails if ctx is done or the client is closed first.
@@ -185,18 +150,18 @@ func (c *Client) pause(ctx context.Context, d time.Duration) error {
 // secret. It ignores config.APIKey. The secret is sent only once, so a request that may have reached
 // the cluster is not repeated: the call then fails with [ErrOutcomeUnknown].
 func CreateAPIKey(ctx context.Context, config Config, licenceKey string) (string, error) {
-	t, err := config.transport("")
+	c, err := newClient(config, reload.Constant(""))
 	if err != nil {
 		return "", err
 	}
-	defer t.Close()
+	defer c.Close()
 	body := encode(map[string]string{"licenceKey": licenceKey})
-	reply := t.Do(ctx, transport.Call{Path: "/api-key", Body: body, Once: true})
+	reply := c.transport.Do(ctx, transport.Call{Path: "/api-key", Body: body, Once: true})
 	var created struct{ APIKey string }
 	if err = decode(ctx, &reply, &created); err == nil && created.APIKey == "" {
 		err = notUnderstood()
 	}
-	if reply.Unsure() && !reply.NotApplied() {
+	if reply.Unsure() && !reply.NotApplied() && !reply.Unsent {
 		err = &Error{Code: transport.OutcomeUnknown, Message: "an API key may have been created", cause: err}
 	}
 	return created.APIKey, err

@@ -4,7 +4,11 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 )
+
+// A frozen node cannot deliver a grant, so a candidate moves to the next node after this time.
+const candidateOverlap = 4 * time.Second
 
 // Leader is the leader of an election. The zero value means that there is none.
 type Leader struct {
@@ -20,10 +24,10 @@ type Leader struct {
 //
 // Campaign outlasts outages of any length. It fails if ctx is done, the client is closed, the
 // candidate is evicted, or no retry can succeed. [WithLease] sets the time after which another
-// candidate takes over from a failed leader. An untrusted certificate counts as an outage, which only
-// [Config.Logger] shows.
+// candidate takes over from a failed leader. An untrusted certificate counts as an outage, and is logged.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
-	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever)})
+	moveOn := func(t *terms) error { t.overlap = candidateOverlap; return nil }
+	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever), moveOn})
 	err = c.persist(ctx, func() (err error) {
 		lock, err = c.Lock(ctx, name, options...)
 		return err
@@ -32,14 +36,15 @@ func (c *Client) Campaign(ctx context.Context, name, value string, options ...Op
 }
 
 // Observe yields the leader of the election name, and then each change. It yields the zero [Leader]
-// while there is none, and never an older leader after a newer one. It ends like [Client.Watch].
+// while there is none. The token decreases only after missed events, if the cluster was restored from
+// a backup. It ends like [Client.Watch].
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if _, err := c.qualify(name); err != nil { // An empty key would watch all locks.
 			yield(Leader{}, err)
 			return
 		}
-		var newest int64
+		var newest, reported int64
 		var listed, vacant bool
 		for event, err := range c.Watch(ctx, WatchOptions{Key: name, Snapshot: true}) {
 			if err != nil {
@@ -49,12 +54,13 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			ended := false
 			switch event.Type {
 			case EventLagged:
-				listed = false
+				listed, newest = false, 0 // The snapshot that follows decides.
 			case EventHeld, EventGranted:
 				listed = listed || !event.Released
 				if !event.Released && event.Token > newest {
-					newest, vacant = event.Token, false
-					if !yield(Leader{Token: event.Token, Value: event.Owner}, nil) {
+					isNew := vacant || event.Token != reported
+					newest, reported, vacant = event.Token, event.Token, false
+					if isNew && !yield(Leader{Token: event.Token, Value: event.Owner}, nil) {
 						return
 					}
 				}

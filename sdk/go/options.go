@@ -1,6 +1,8 @@
 package evermind
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"math"
 	"slices"
@@ -10,11 +12,16 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
-// Forever makes [WithWait] wait until the lock is granted or the context is done. Like any call,
-// the acquire still fails with [ErrUnavailable] after an outage of 30 s; [Client.Campaign] does not.
+// Forever makes [WithWait] wait until the lock is granted or the context is done. The acquire is
+// retried through an outage of any length.
 const Forever time.Duration = math.MaxInt64
 
-const day = 24 * time.Hour
+const (
+	day                       = 24 * time.Hour
+	defaultLease, defaultWait = 10 * time.Second, 5 * time.Second
+	// A wait until a context's deadline ends up to this much earlier, so that its refusal arrives.
+	refusalMargin = 250 * time.Millisecond
+)
 
 // An Option changes the terms of an acquire. A wrong value fails the call with [ErrInvalid].
 type Option func(*terms) error
@@ -37,9 +44,14 @@ type terms struct {
 
 	keys    []string // With the prefix, sorted and unique.
 	wait    time.Duration
-	session *Session
+	overlap time.Duration // See [transport.Call].
+	session *session
 	ownUUID bool // The uuid is the caller's, and may have held the lock before.
+
+	waitsForDeadline bool // The wait comes from the context.
 }
+
+func (t *terms) lease() time.Duration { return cmp.Or(fromMs(t.Lease), defaultLease) }
 
 // WithLease sets the time after which the lock expires without a renewal: up to 24 h. The default
 // is 10 s. A lock of a [Session] has no lease.
@@ -51,15 +63,18 @@ func WithLease(lease time.Duration) Option {
 }
 
 // WithWait sets the longest wait for a lock that is held: 0, any positive duration, or [Forever].
-// The default is 5 s. After the wait the call fails with [ErrNotAcquired]. The context can end the
-// wait earlier. A bare number is in nanoseconds: write 30*time.Second, not 30.
+// After the wait the call fails with [ErrNotAcquired]. The context can end the wait earlier. A bare
+// number is in nanoseconds: write 30*time.Second, not 30.
 //
-// A call that waits at the server keeps up to three connections open. A client has at most 1,000 of
-// them, and 500 for one key. Further calls try once, and then queue in the client, where one call
-// for each key polls about once a second.
+// The default is 5 s, or the time until the context's deadline if it has one. That wait ends 10 %
+// early, at most 250 ms, and its refusal also matches [context.DeadlineExceeded].
+//
+// A call that waits at the server keeps up to three connections open. A client has at most 1,000 such
+// calls, or a quarter of the limit on open files, and half as many for one key. Further calls try
+// once, and then queue in the client, where one call for each key polls about once a second.
 func WithWait(wait time.Duration) Option {
 	return func(t *terms) error {
-		if t.wait = wait; wait < 0 {
+		if t.wait, t.waitsForDeadline = wait, false; wait < 0 {
 			return invalid("the wait must not be negative; use Forever to wait without a limit")
 		}
 		return nil
@@ -138,8 +153,12 @@ func WithUUID(uuid string) Option {
 	}
 }
 
-func (c *Client) newTerms(key string, options []Option) (*terms, error) {
-	t := &terms{keys: []string{key}, wait: 5 * time.Second}
+func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*terms, error) {
+	t := &terms{keys: []string{key}, wait: defaultWait}
+	if deadline, ok := ctx.Deadline(); ok {
+		left := max(0, time.Until(deadline))
+		t.wait, t.waitsForDeadline = left-min(left/10, refusalMargin), true
+	}
 	for _, option := range options {
 		if err := option(t); err != nil {
 			return nil, err

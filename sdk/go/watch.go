@@ -17,9 +17,9 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
-// The duration of a long poll, and the time for its response after that. Only a response shows that
-// a node is alive, so both are short: two silent attempts fit into the default lease.
-const pollWindow, pollGrace = 3 * time.Second, 1500 * time.Millisecond
+// The duration of a long poll. Only a response shows that a node is alive, so it is short: two silent
+// attempts fit into the default lease.
+const pollWindow = 3 * time.Second
 
 // EventType is the kind of an [Event]. The server has more types than these constants.
 type EventType string
@@ -135,10 +135,10 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 
 // poll advances the cursor. Without a cursor it only gets the current one.
 func (w *watcher) poll(ctx context.Context) ([]Event, error) {
-	query, call := maps.Clone(w.locks), transport.Call{Hedge: time.Second}
+	query, call := maps.Clone(w.locks), transport.Call{}
 	if w.cursor != "" {
 		query.Set("after", w.cursor)
-		call = transport.Call{Window: pollWindow, Grace: pollGrace}
+		call.Window = pollWindow
 	}
 	query.Set("wait", strconv.FormatInt(call.Window.Milliseconds(), 10))
 	for _, kind := range w.options.Types {
@@ -172,7 +172,7 @@ func (w *watcher) snapshot(ctx context.Context) (held []Event, err error) {
 			Locks  []lockView
 			Cursor string
 		}
-		err := w.read(ctx, transport.Call{Path: "/v1/locks?" + query.Encode(), Hedge: time.Second}, &page)
+		err := w.read(ctx, transport.Call{Path: "/v1/locks?" + query.Encode()}, &page)
 		if errors.Is(err, ErrNotFound) {
 			return nil, nil
 		} else if err != nil {
@@ -211,6 +211,7 @@ func (w *watcher) isInSnapshot(event Event) bool {
 }
 
 func (w *watcher) read(ctx context.Context, call transport.Call, result any) error {
+	call.Timeout = backgroundTimeout
 	return w.client.persist(ctx, func() error {
 		reply := w.client.transport.Do(ctx, call)
 		return decode(ctx, &reply, result)
@@ -231,7 +232,7 @@ func (c *Client) persist(ctx context.Context, attempt func() error) error {
 		if !temporary {
 			return err
 		}
-		c.warn("repeating a call", err)
+		c.telemetry.warn("repeating a call", "error", err)
 		if err := c.pause(ctx, time.Second/2+rand.N(time.Second)); err != nil {
 			return err
 		}

@@ -48,6 +48,7 @@ func TestCloseEndsCallsAndGoroutines(t *testing.T) {
 }
 
 func TestCloseReleasesNoLockThatIsInUse(t *testing.T) {
+	t.Parallel()
 	client, other := connectTwice(t)
 	session := must(client.NewSession(ctx, time.Hour))
 	locks := []*evermind.Lock{must(client.Lock(ctx, "leased", long)), must(session.Lock(ctx, "in session"))}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +93,14 @@ func TestDeadlineOfTheContextEndsAWait(t *testing.T) {
 	expect(t, errorOf(client.Lock(short, "k", evermind.WithWait(evermind.Forever))), context.DeadlineExceeded)
 }
 
+func TestNestedAcquireWaitsLikeAnyOther(t *testing.T) {
+	client := connect(t)
+	outer := must(client.Lock(ctx, "k", long))
+	expect(t, errorOf(client.TryLock(outer.Context(), "k")), evermind.ErrNotAcquired)
+	expect(t, <-background(func() error { return outer.Unlock(ctx) }), nil)
+	expect(t, must(client.Lock(context.WithoutCancel(outer.Context()), "k", long)).Unlock(ctx), nil)
+}
+
 func TestHolderHasTheTermsAndNoPrefix(t *testing.T) {
 	client := connect(t)
 	grant := must(client.Acquire(ctx, "k", long, evermind.WithOwner("ann"), evermind.WithFIFO(),
@@ -139,21 +148,24 @@ func TestWrongArgumentsFailWithoutARequest(t *testing.T) {
 	lock := func(option evermind.Option) error { return errorOf(client.Lock(ctx, "k", option)) }
 	create := func(config evermind.Config) error { return errorOf(evermind.New(config)) }
 	errs := map[string]error{
-		"empty key":    errorOf(client.Lock(ctx, "")),
-		"not UTF-8":    lock(evermind.WithKeys("\xff")),
-		"lease in ns":  lock(evermind.WithLease(30)),
-		"maximum hold": lock(evermind.WithMaxHold(evermind.Forever)),
-		"wait":         lock(evermind.WithWait(-1)),
-		"permits":      lock(evermind.WithPermits(3, 2)),
-		"metadata":     lock(evermind.WithMetadata(t.Name)),
-		"uuid":         lock(evermind.WithUUID("")),
-		"no function":  client.Do(ctx, "k", nil),
-		"extension":    errorOf(client.Extend(ctx, "k", "u", 0)),
-		"ttl":          errorOf(client.NewSession(ctx, 0)),
-		"no API key":   create(evermind.Config{}),
-		"no scheme":    create(evermind.Config{APIKey: "k", Endpoints: []string{"localhost:7601"}}),
-		"password":     create(evermind.Config{APIKey: "k", Endpoints: []string{"http://ann:secret@host"}}),
-		"no CA in PEM": create(evermind.Config{APIKey: "k", CAFile: "go.mod"}),
+		"empty key":      errorOf(client.Lock(ctx, "")),
+		"not UTF-8":      lock(evermind.WithKeys("\xff")),
+		"lease in ns":    lock(evermind.WithLease(30)),
+		"maximum hold":   lock(evermind.WithMaxHold(evermind.Forever)),
+		"wait":           lock(evermind.WithWait(-1)),
+		"permits":        lock(evermind.WithPermits(3, 2)),
+		"metadata":       lock(evermind.WithMetadata(t.Name)),
+		"uuid":           lock(evermind.WithUUID("")),
+		"no function":    client.Do(ctx, "k", nil),
+		"extension":      errorOf(client.Extend(ctx, "k", "u", 0)),
+		"ttl":            errorOf(client.NewSession(ctx, 0)),
+		"no API key":     create(evermind.Config{}),
+		"no scheme":      create(evermind.Config{APIKey: "k", Endpoints: []string{"localhost:7601"}}),
+		"password":       create(evermind.Config{APIKey: "k", Endpoints: []string{"http://ann:secret@host"}}),
+		"timeout in ns":  create(evermind.Config{APIKey: "k", Timeout: 30}),
+		"no key in file": create(evermind.Config{APIKeyFile: "go.mod"}),
+		"unused CA":      create(evermind.Config{APIKey: "k", CAFile: "ca.crt", RoundTripper: http.DefaultTransport}),
+		"no CA in PEM":   create(evermind.Config{APIKey: "k", CAFile: "go.mod"}),
 	}
 	for _, errs["election"] = range client.Observe(ctx, "") {
 	}

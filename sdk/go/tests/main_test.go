@@ -1,11 +1,12 @@
 // Package tests has the tests that the conformance suite cannot express. They share one cluster and
-// one wall clock, so they do not run in parallel.
+// one wall clock, so only tests that mostly wait, and do not set the clock, run in parallel.
 package tests
 
 import (
 	"context"
 	"errors"
 	"log"
+	"net"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,9 @@ import (
 	"evermind.sh/evermind/internal/transport"
 )
 
+// A time limit that a busy machine meets.
+const patience = 30 * time.Second
+
 // A lease that no test outlasts.
 var long = evermind.WithLease(time.Hour)
 
@@ -30,6 +34,10 @@ var (
 
 func TestMain(m *testing.M) {
 	clock.WallOffset = func() time.Duration { return time.Duration(wallOffset.Load()) }
+	// No test may depend on the machine's DNS.
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.ErrUnsupported
+	}}
 	var err error
 	if server, err = evermindtest.Launch(); err != nil {
 		log.Fatal(err)
@@ -46,6 +54,7 @@ func TestMain(m *testing.M) {
 func connect(t testing.TB, changes ...func(*evermind.Config)) *evermind.Client {
 	config := server.Config
 	config.Prefix = transport.RandomID() + "/"
+	config.Timeout = patience
 	for _, change := range changes {
 		change(&config)
 	}
@@ -63,6 +72,10 @@ func connectTwice(t *testing.T) (first, second *evermind.Client) {
 
 func at(endpoints ...string) func(*evermind.Config) {
 	return func(config *evermind.Config) { config.Endpoints = endpoints }
+}
+
+func within(timeout time.Duration) func(*evermind.Config) {
+	return func(config *evermind.Config) { config.Timeout = timeout }
 }
 
 func must[T any](value T, err error) T {
@@ -84,7 +97,7 @@ func expect(t *testing.T, err, target error) {
 
 func eventually(t *testing.T, description string, holds func() bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !holds(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(patience); !holds(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("timed out until %s", description)
 		}

@@ -23,6 +23,7 @@ func through(t *testing.T, handle func(w http.ResponseWriter, r *http.Request, f
 
 // A proxy that reloads its routes can answer 404. The lock of a session has no lease to end it.
 func TestSessionRepeatsAReleaseThatAProxyRefused(t *testing.T) {
+	t.Parallel()
 	var releases atomic.Int64
 	client := connect(t, through(t, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		if r.URL.Path == "/lock/release" && releases.Add(1) <= 2 {

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind"
+	"evermind.sh/evermind/internal/reload"
 	"evermind.sh/evermind/internal/transport"
 )
 
@@ -20,7 +20,9 @@ func TestWaitOutlastsAPartThatTimesOut(t *testing.T) {
 	client := connect(t, func(config *evermind.Config) { config.Prefix = prefix })
 	holder := must(client.Acquire(ctx, "k", long))
 	events := client.Watch(ctx, evermind.WatchOptions{Key: "k", Snapshot: true})
-	direct := must(transport.New(server.Config.Endpoints, server.Config.APIKey, &tls.Config{}, nil))
+	direct := must(transport.New(transport.Config{
+		Endpoints: server.Config.Endpoints, APIKey: reload.Constant(server.Config.APIKey), Timeout: patience,
+	}))
 	defer direct.Close()
 	var result <-chan error
 	queued := 0

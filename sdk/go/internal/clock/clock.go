@@ -8,6 +8,9 @@ import "time"
 // a client, because libfaketime cannot intercept the clock readings of the Go runtime.
 var WallOffset func() time.Duration
 
+// Never is longer than any wait, and short enough to be added twice without an overflow.
+const Never = 100 * 365 * 24 * time.Hour
+
 var origin = time.Now()
 
 // Moment is a point in time on both clocks.

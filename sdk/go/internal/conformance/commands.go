@@ -11,13 +11,13 @@ import (
 
 type command struct {
 	ID, Op, Of, Until, Inside, Session    string
-	APIKey, LicenceKey                    string
+	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
 	Endpoints, Keys                       []string
-	Lease, MaxHold, By, TTL               float64
+	Lease, MaxHold, By, TTL, Timeout      float64
 	Wait                                  any
 	Limit                                 int
-	Fail, Snapshot                        bool
+	Fail, Snapshot, Spawned, Telemetry    bool
 }
 
 // handle is a lock or a session.
@@ -62,17 +62,34 @@ func (c *command) terms() (key string, options []evermind.Option) {
 	return c.Key, options
 }
 
+func (d *driver) configure(c *command) evermind.Config {
+	config := evermind.Config{
+		APIKey: c.APIKey, Endpoints: c.Endpoints, Prefix: c.Prefix, Timeout: duration(c.Timeout),
+		TraceParent: func(context.Context) string { return c.TraceParent },
+	}
+	if c.Telemetry {
+		config.Hook = func(_ context.Context, event evermind.HookEvent) {
+			d.write(c, "telemetry", fields{
+				"event": event.Kind, "key": event.Key,
+				"waited": event.Waited.Milliseconds(), "granted": event.Err == nil,
+			})
+			panic("the hook failed")
+		}
+	}
+	return config
+}
+
 // run returns the fields of the result, or nil if it has written the result.
 func (d *driver) run(ctx context.Context, c *command) (result fields, err error) {
 	key, options := c.terms()
 	switch c.Op {
 	case "connect":
-		d.config = evermind.Config{APIKey: c.APIKey, Endpoints: c.Endpoints}
+		d.config = d.configure(c)
 		d.client, err = evermind.New(d.config)
-		return fields{"batches": true}, err
+		return fields{"batches": "whenFull", "refusesReentry": false}, err
 	case "acquire":
 		g, err := d.client.Acquire(ctx, key, options...)
-		return fields{"fencingToken": g.Token, "uuid": g.UUID, "remaining": remaining(g)}, err
+		return fields{"key": g.Key, "fencingToken": g.Token, "uuid": g.UUID, "remaining": remaining(g)}, err
 	case "extend":
 		g, err := d.client.Extend(ctx, key, c.UUID, duration(c.By))
 		return fields{"remaining": remaining(g)}, err
@@ -156,7 +173,7 @@ func (d *driver) scoped(c *command, call func(routine) error) error {
 			return outcome
 		}})
 		d.write(c, "ok", fields{
-			"fencingToken": lock.Token(), "fenceFrom": lock.FenceFrom(),
+			"key": lock.Key(), "fencingToken": lock.Token(), "fenceFrom": lock.FenceFrom(),
 			"uuid": lock.UUID(), "remaining": remaining(lock),
 		})
 		select {

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"log"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,8 +52,6 @@ type driver struct {
 }
 
 func main() {
-	// With one thread, the commands of a line start together, as in one turn of an event loop.
-	runtime.GOMAXPROCS(1)
 	if file := os.Getenv("FAKETIME_TIMESTAMP_FILE"); file != "" {
 		clock.WallOffset = func() time.Duration { return readOffset(file) }
 	}
@@ -73,7 +70,6 @@ func main() {
 		for _, c := range commands {
 			d.start(c)
 		}
-		runtime.Gosched() // A blocking read would keep the thread for a while.
 	}
 	d.running.Wait()
 }
@@ -97,6 +93,9 @@ func (d *driver) start(c *command) {
 		ctx = d.handle(c.Until).Context()
 	} else if c.Inside != "" {
 		ctx = d.handle(c.Inside).Context()
+	}
+	if c.Spawned { // The goroutine outlives the routine.
+		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, d.cancels[c.ID] = context.WithCancel(ctx)
 	if c.Op == "cancel" {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// The longest timer. Timers stop while the machine sleeps, but leases keep running.
-	tick = 200 * time.Millisecond
+	// Renewals start at multiples of this time, or of 1 % of the lease, so that they share batches.
+	gridMax = 100 * time.Millisecond
 	// The delay after a failed renewal.
 	renewAgain = 500 * time.Millisecond
 	// The time in which the cluster must confirm a lease that has expired on the wall clock only.
@@ -29,10 +29,12 @@ type Keeper struct {
 	Period time.Duration
 	// Renew renews the lease and returns the new deadline. It is nil if the deadline is fixed.
 	Renew func(ctx context.Context, hedge time.Duration) (clock.Moment, error)
-	// Expired is called at most once, when the deadline has passed.
+	// Expired is called at most once, when the deadline has passed. It must not block.
 	Expired func(cause error)
 	// Tasks runs the renewals.
 	Tasks *tasks.Group
+	// Monitor reports jumps of the wall clock.
+	Monitor *Monitor
 
 	mu       sync.Mutex
 	deadline clock.Moment
@@ -54,6 +56,9 @@ type renewal struct {
 func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	k.mu.Lock()
 	k.deadline = deadline
+	if !k.stopped {
+		k.Monitor.add(k)
+	}
 	k.mu.Unlock()
 	k.Check()
 	k.mu.Lock()
@@ -80,6 +85,7 @@ func (k *Keeper) Stop() {
 
 func (k *Keeper) stop() {
 	k.stopped = true
+	k.Monitor.remove(k)
 	if k.timer != nil {
 		k.timer.Stop()
 	}
@@ -112,12 +118,11 @@ func (k *Keeper) Check() {
 // advance returns false if the lease has expired.
 func (k *Keeper) advance() bool {
 	now, left := clock.Mono(), k.deadline.Left()
-	pause := tick
 	switch {
 	case now >= k.deadline.Mono:
 		return false
 	case left > 0:
-		k.doubted, pause = 0, min(tick, left)
+		k.doubted = 0
 	case k.Renew == nil:
 		return false
 	case k.doubted == 0:
@@ -127,10 +132,15 @@ func (k *Keeper) advance() bool {
 	case now-k.doubted >= doubtMax:
 		return false
 	}
+	pause := left
+	if k.doubted != 0 {
+		pause = min(k.doubted+doubtMax, k.deadline.Mono) - now
+	}
 	if k.Renew != nil && k.renewal == nil {
 		// Two thirds of the lease leave time for more attempts, and for a node that hangs.
 		if due := max(left-k.Period*2/3, k.againAt-now); due > 0 {
-			pause = min(pause, due)
+			grid := min(gridMax, k.Period/100)
+			pause = min(pause, (now+due+grid).Truncate(grid)-now)
 		} else {
 			k.renew(min(max(k.Period/10, hedgeMin), hedgeMax))
 		}

@@ -1,49 +1,57 @@
 // Package tasks tracks background work, so that closing a client can wait for it.
 package tasks
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
-// Group is a [sync.WaitGroup] that refuses new tasks once it is closed.
+// Group is like a [sync.WaitGroup], but its wait has a time limit, and tasks may begin during it.
 type Group struct {
 	mu      sync.Mutex
-	closed  bool
-	running sync.WaitGroup
+	running int
+	idle    chan struct{} // Set during a wait.
 }
 
-// Enter registers a task, which must call Leave. It returns false if the group is closed.
-func (g *Group) Enter() bool {
+// Enter registers a task, which must call Leave.
+func (g *Group) Enter() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.closed {
-		g.running.Add(1)
-	}
-	return !g.closed
+	g.running++
 }
 
 // Leave ends a task.
-func (g *Group) Leave() { g.running.Done() }
-
-// Go runs task in a goroutine, unless the group is closed.
-func (g *Group) Go(task func()) {
-	if g.Enter() {
-		g.Fork(task)
-		g.Leave()
+func (g *Group) Leave() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.running--
+	if g.running == 0 && g.idle != nil {
+		close(g.idle)
+		g.idle = nil
 	}
 }
 
-// Fork runs task in a goroutine, even if the group is closed. Only a running task may call it.
-func (g *Group) Fork(task func()) {
-	g.running.Add(1)
+// Go runs task in a goroutine.
+func (g *Group) Go(task func()) {
+	g.Enter()
 	go func() {
 		defer g.Leave()
 		task()
 	}()
 }
 
-// Close refuses new tasks, and waits for the running ones.
-func (g *Group) Close() {
+// Wait returns when no task is running, or after limit.
+func (g *Group) Wait(limit time.Duration) {
 	g.mu.Lock()
-	g.closed = true
+	if g.running > 0 && g.idle == nil {
+		g.idle = make(chan struct{})
+	}
+	idle := g.idle
 	g.mu.Unlock()
-	g.running.Wait()
+	if idle != nil {
+		select {
+		case <-idle:
+		case <-time.After(limit):
+		}
+	}
 }

@@ -36,6 +36,8 @@ type counter struct {
 	heard clock.Moment
 }
 
+func newCounter() *counter { return &counter{id: RandomID(), next: 1, heard: clock.Now()} }
+
 // counters has as many client ids as the open operations need. Its mutex guards them all.
 type counters struct {
 	mu  sync.Mutex
@@ -52,7 +54,7 @@ func (cs *counters) choose(room int) *counter {
 			return c
 		}
 	}
-	c := &counter{id: RandomID(), next: 1, heard: clock.Now()}
+	c := newCounter()
 	cs.all = append(cs.all, c)
 	return c
 }
@@ -62,6 +64,8 @@ type Operation struct {
 	counters *counters
 	counter  *counter
 	numbers  []int64 // Oldest first. Requests carry the last.
+	// The body has no uuid, so under an older id a clone of the process could get the same outcome.
+	needsNewID bool
 }
 
 // Begin opens an operation for call. The caller must end it.
@@ -71,7 +75,7 @@ func (t *Transport) Begin(call Call) *Operation {
 		// The previous part of a wait holds the queue position until the next part has arrived.
 		count = 2
 	}
-	o := &Operation{counters: &t.counters, numbers: make([]int64, count)}
+	o := &Operation{counters: &t.counters, numbers: make([]int64, count), needsNewID: call.Path == Sessions}
 	o.counters.mu.Lock()
 	defer o.counters.mu.Unlock()
 	o.begin()
@@ -79,7 +83,11 @@ func (t *Transport) Begin(call Call) *Operation {
 }
 
 func (o *Operation) begin() {
-	o.counter = o.counters.choose(len(o.numbers))
+	if o.needsNewID {
+		o.counter = newCounter()
+	} else {
+		o.counter = o.counters.choose(len(o.numbers))
+	}
 	for i := range o.numbers {
 		o.numbers[i] = o.take()
 	}
@@ -122,7 +130,8 @@ func (o *Operation) renew() {
 	o.numbers = append(slices.Delete(o.numbers, 0, 1), o.take())
 }
 
-// restart continues under another client id, because the cluster has dropped this one.
+// restart continues under another client id, because the cluster has dropped this one, or a clone
+// of the process uses it.
 func (o *Operation) restart() {
 	o.counters.mu.Lock()
 	defer o.counters.mu.Unlock()

@@ -23,6 +23,19 @@ const (
 	OutcomeUnknown = "outcome_unknown"
 )
 
+const mismatch = "idempotency_mismatch"
+
+// repeatReason is a reason to send an operation to the same node again, at once and for no token.
+type repeatReason uint8
+
+const (
+	noRepeat       repeatReason = iota
+	queued                      // The node keeps the queue position for a single request.
+	limitedInBatch              // The limit may apply only to batches.
+	batchRefused
+	keyChanged
+)
+
 // Reply is the outcome of a request or a call.
 type Reply struct {
 	// Code is empty after a success.
@@ -36,13 +49,15 @@ type Reply struct {
 	Sent clock.Moment
 	// Forgotten is true if an earlier request may have taken effect under a dropped client id.
 	Forgotten bool
+	// Unsent is true if no request of the call has left the machine.
+	Unsent bool
 
 	foreign bool // The response is not from a node, but for example from a proxy.
 	broken  bool // The connection broke or was refused.
-	repeat  bool // A batch left the operation to a single request.
+	repeat  repeatReason
 }
 
-func unanswered() Reply { return Reply{Code: Unreachable, Message: "no node answered in time"} }
+var unanswered = Reply{Code: Unreachable, Message: "no node answered in time"}
 
 func unreachable(endpoint string, cause error) Reply {
 	if errors.Is(cause, syscall.ECONNREFUSED) {
@@ -112,7 +127,14 @@ func (r *Reply) final() bool {
 }
 
 // expired returns true if the cluster no longer accepts the operation's number.
-func (r *Reply) expired() bool { return r.Code == "client_expired" || r.Code == "operation_stale" }
+func (r *Reply) expired() bool {
+	return r.Code == "client_expired" || r.Code == "operation_stale" || r.Code == mismatch
+}
+
+// blamesNode returns true if other calls would probably fail at the same node.
+func (r *Reply) blamesNode() bool {
+	return r.foreign || r.Status == 0 || r.Status >= 500 || r.Status == http.StatusMisdirectedRequest
+}
 
 func (r *Reply) neverSent() bool {
 	var failure *net.OpError

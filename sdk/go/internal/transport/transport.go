@@ -1,128 +1,138 @@
 // Package transport sends calls to the nodes of one cluster, with retries, hedging, failover,
 // batching and once-only operations. docs/reference/clients.md describes the protocol.
+//
+// A call makes attempts. An attempt queues in a lane of a node, and leaves it in a flight: one HTTP
+// request, with one attempt or a batch. The flight hedges and retries all its calls in one step, so
+// a batch stays a batch, and the caller's goroutine wakes only for the outcome.
+//
+// The mutex of [Transport] guards all of these. It is never held during I/O or a callback.
 package transport
 
 import (
 	"context"
 	"crypto/tls"
-	"log/slog"
-	"net"
+	"crypto/x509"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/reload"
 	"evermind.sh/evermind/internal/tasks"
 )
 
-// The paths of the calls that the transport treats specially.
-const (
-	Acquire   = "/lock/acquire"
-	Extend    = "/lock/extend"
-	Release   = "/lock/release"
-	KeepAlive = "/v1/sessions/keepalive"
-	Sessions  = "/v1/sessions"
-)
-
-// Call is an API request with its time limits.
-type Call struct {
-	// Path includes the query.
-	Path string
-	// Body is a JSON object. A call without a body is a GET.
-	Body []byte
-	// Window is the longest wait for a lock or an event.
-	Window time.Duration
-	// WindowMax is the longest wait that the server allows. If it is set, the transport adds the
-	// retry fields to Body, and renews a longer wait.
-	WindowMax time.Duration
-	// Grace is the time for a response after the window. The default is 12 s.
-	Grace time.Duration
-	// Hedge is the time without a response after which the next node gets the request too. The
-	// default is 1 s, and no hedging with one endpoint.
-	Hedge time.Duration
-	// Timeout limits the whole call. Only calls with a timeout run after [Transport.Drain].
-	Timeout time.Duration
-	// Once forbids repeating a request that may have taken effect.
-	Once bool
-	// Alone forbids batching, so that a cancellation closes the connection.
-	Alone bool
-	// Operation numbers the call, and stays open after it. By default, a write has its own.
-	Operation *Operation
+// Config configures a [Transport]. Endpoints, APIKey and Timeout are required.
+type Config struct {
+	Endpoints []string
+	APIKey    *reload.Value[string]
+	// Timeout is the default of [Call.Timeout].
+	Timeout   time.Duration
+	UserAgent string
+	TLS       *tls.Config
+	// RootCAs replaces the field of TLS.
+	RootCAs *reload.Value[*x509.CertPool]
+	// RoundTripper replaces the transport's own connections and name resolution.
+	RoundTripper http.RoundTripper
+	// TraceParent returns the traceparent header of a call, or "".
+	TraceParent func(context.Context) string
+	// OnRetry is called before a request is repeated or hedged. It must not block.
+	OnRetry func(ctx context.Context, endpoint string, reason *Reply)
 }
 
 // Transport is safe for concurrent use.
 type Transport struct {
-	http          *http.Transport
-	authorization string
-	log           *slog.Logger
-	endpoints     *endpoints
-	cluster       cluster
-	counters      counters
-	batcher       batcher
-	requests      tasks.Group
-	draining      chan struct{}
-	drain         sync.Once
-	open          context.Context
-	close         context.CancelFunc
+	config   Config
+	cluster  cluster
+	counters counters
+	tasks    tasks.Group
+	waking   atomic.Pointer[sync.WaitGroup] // The callers of the last batch that was answered.
+
+	accepting, open context.Context
+	drain, close    context.CancelFunc
+
+	mu       sync.Mutex
+	nodes    []*node
+	current  *node // The node for new calls, unless it is slow.
+	nextMove time.Duration
+	budget   budget
 }
 
-// New returns a transport without connecting. Only urls is required.
-func New(urls []string, apiKey string, config *tls.Config, log *slog.Logger) (*Transport, error) {
-	endpoints, err := parseEndpoints(urls)
-	if err != nil {
+// New returns a transport without connecting.
+func New(config Config) (*Transport, error) {
+	t := &Transport{config: config}
+	if err := t.addEndpoints(config.Endpoints); err != nil {
 		return nil, err
 	}
-	if config = config.Clone(); config != nil {
-		config.NextProtos = nil
-	}
-	t := &Transport{log: log, endpoints: endpoints, draining: make(chan struct{})}
-	// There is no proxy, which could read the API key, and no limit on connections, with which waits
-	// would block renewals. The dialer turns HTTP/2 off: a hedged request needs its own connection.
-	t.http = &http.Transport{
-		DialContext:            (&net.Dialer{Timeout: requestMax}).DialContext,
-		TLSClientConfig:        config,
-		TLSHandshakeTimeout:    requestMax,
-		DisableCompression:     true,
-		MaxIdleConnsPerHost:    128,
-		IdleConnTimeout:        time.Minute, // The server closes idle connections after 75 s.
-		MaxResponseHeaderBytes: 64 << 10,
-	}
-	if apiKey != "" {
-		t.authorization = "Bearer " + apiKey
-	}
-	t.batcher = batcher{
-		lanes: map[lane][]*attempt{}, pausedUntil: map[string]time.Duration{}, singles: map[string]int{},
-	}
 	t.open, t.close = context.WithCancel(context.Background())
+	t.accepting, t.drain = context.WithCancel(t.open)
 	return t, nil
 }
 
-// Do sends a call to each endpoint in turn until it has a final reply, which may be a failure.
+// Do sends a call until it has a final reply, which may be a failure, or reaches its time limit.
 func (t *Transport) Do(ctx context.Context, call Call) Reply {
-	if call.Operation == nil {
-		switch call.Path {
-		case Acquire, Extend, Release, Sessions:
-			call.Operation = t.Begin(call)
-			defer call.Operation.End()
-		}
+	if call.Operation == nil && routes[call.Path].numbered {
+		call.Operation = t.Begin(call)
+		defer call.Operation.End()
 	}
-	f := newFailover(ctx, t, call)
-	defer f.stop()
-	return f.run()
+	c := t.newCall(ctx, call)
+	client := t.accepting
+	if c.lane == releases {
+		client = t.open
+	}
+	if ctx.Err() == nil && client.Err() == nil {
+		t.mu.Lock()
+		t.route(c.next(nil))
+		t.mu.Unlock()
+	}
+	t.await(c, client)
+	if c.answeredBy != nil {
+		c.answeredBy.callers.Done()
+	}
+	return c.reply
 }
 
-// MoveOn moves later calls away from a busy node, at most once a minute.
-func (t *Transport) MoveOn() { t.endpoints.moveOn() }
+// await returns when the call has ended. It ends a call that is interrupted or out of time.
+func (t *Transport) await(c *call, client context.Context) {
+	limit := time.NewTimer(c.expires - clock.Mono())
+	defer limit.Stop()
+	select {
+	case <-c.done:
+		return
+	case <-limit.C:
+	case <-c.ctx.Done():
+	case <-client.Done():
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case c.ended:
+	case c.ctx.Err() != nil:
+		c.end(Reply{Code: Cancelled})
+	case client.Err() != nil:
+		c.end(Reply{Code: Closed, Message: "the client is closed"})
+	default:
+		c.end(c.timedOut())
+	}
+}
 
-// Drain fails all pending and later calls that have no timeout, with the code [Closed].
-func (t *Transport) Drain() { t.drain.Do(func() { close(t.draining) }) }
+// Drain fails all pending and later calls except releases, with the code [Closed].
+func (t *Transport) Drain() { t.drain() }
 
 // Draining returns a channel that is closed by [Transport.Drain].
-func (t *Transport) Draining() <-chan struct{} { return t.draining }
+func (t *Transport) Draining() <-chan struct{} { return t.accepting.Done() }
 
-// Close fails all calls, waits for their requests to end, and closes all connections.
+// Closed returns a channel that is closed by [Transport.Close].
+func (t *Transport) Closed() <-chan struct{} { return t.open.Done() }
+
+// Close fails all calls, which ends their requests, and closes all connections.
 func (t *Transport) Close() {
-	t.Drain()
 	t.close()
-	t.requests.Close()
-	t.http.CloseIdleConnections()
+	t.tasks.Wait(time.Second) // The application's RoundTripper may ignore a cancellation.
+	t.mu.Lock()
+	nodes := t.nodes
+	t.mu.Unlock()
+	for _, n := range nodes {
+		n.closeIdle()
+	}
 }

@@ -12,7 +12,12 @@ import (
 )
 
 // Max is the number of slots of one client. Only tests change it.
-var Max = 1000
+var Max = defaultMax()
+
+func defaultMax() int { return int(min(1000, openFilesMax()/4)) }
+
+// The assumed limit on open files, if the system reports none.
+const usualOpenFilesMax = 1024
 
 // The first and the longest interval at which a call without a slot polls its lock.
 const pollFirst, pollMax = 20 * time.Millisecond, time.Second
@@ -59,6 +64,7 @@ func (s *Slots) Wait(ctx context.Context, closed <-chan struct{}, key string, wi
 			defer passTurn()
 		case <-poll:
 		case <-end.C:
+			attempt(0) // The lock may be free by now, or the cluster may be down.
 			return true
 		case <-ctx.Done():
 			return false

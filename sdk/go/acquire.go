@@ -1,0 +1,127 @@
+package evermind
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/transport"
+)
+
+// Acquire acquires a lock for one lease, without renewing it. It waits like [Client.Lock].
+//
+// If the call is cancelled or its outcome is unknown, the client releases a possible grant in the
+// background. It does not with [WithUUID], as that uuid may have held the lock before.
+func (c *Client) Acquire(ctx context.Context, key string, options ...Option) (Grant, error) {
+	t, err := c.newTerms(ctx, key, options)
+	if err != nil {
+		return Grant{}, err
+	}
+	began := time.Now()
+	g, err := c.acquire(ctx, t)
+	c.reportAcquire(ctx, t, began, err)
+	return g, err
+}
+
+// acquire waits at the server, or in the client if there is no wait slot.
+func (c *Client) acquire(ctx context.Context, t *terms) (g Grant, err error) {
+	c.tasks.Enter() // Closing the client waits for the clean-up.
+	defer c.tasks.Leave()
+	if t.wait == 0 {
+		return c.sendAcquire(ctx, t, 0, c.timeout)
+	}
+	expires := clock.Mono() + min(t.wait, clock.Never) + c.timeout
+	keys := strings.Join(t.keys, "\n")
+	decided := c.waits.Wait(ctx, c.transport.Draining(), keys, t.wait, func(wait time.Duration) bool {
+		// A call without a slot also retries for all of its wait.
+		timeout := max(time.Nanosecond, expires-clock.Mono()-min(wait, clock.Never))
+		g, err = c.sendAcquire(ctx, t, wait, timeout)
+		return !errors.Is(err, ErrNotAcquired)
+	})
+	switch {
+	case decided:
+		return g, err
+	case ctx.Err() != nil:
+		return Grant{}, cancelled(ctx)
+	}
+	return Grant{}, closed()
+}
+
+// sendAcquire is one operation, which waits at the server for the time wait.
+func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.Duration) (Grant, error) {
+	if ctx.Err() != nil {
+		return Grant{}, cancelled(ctx)
+	}
+	if t.session == nil { // The locks of a session inherit its owner.
+		t.Owner = cmp.Or(t.Owner, c.owner)
+	}
+	// Only the server can tell if the caller's uuid held the lock before. It revokes a new grant if
+	// the connection closes, which a batch prevents.
+	call := transport.Call{
+		Path: transport.Acquire, Body: encode(t), Alone: t.ownUUID,
+		Window: wait, WindowMax: 10 * time.Minute, Timeout: timeout, Overlap: t.overlap,
+	}
+	if t.Keys != nil {
+		call.WindowMax = time.Minute
+	}
+	operation, started := c.transport.Begin(call), clock.Now()
+	call.Operation = operation
+	reply := c.transport.Do(ctx, call)
+	var body grantBody
+	err := decode(ctx, &reply, &body)
+	if err == nil && !(body.Acquired && body.FencingToken > 0 && body.ExpiresIn != nil && body.Waited != nil) {
+		err = notUnderstood()
+	}
+	if err != nil && !t.ownUUID && !reply.Unsent && (reply.Code == "" || reply.Undecided()) {
+		c.cleanUp(ctx, t, operation, err)
+	} else {
+		operation.End()
+	}
+	key := strings.TrimPrefix(t.keys[0], c.prefix)
+	if err != nil {
+		return Grant{}, c.describeRefusal(err, t, key, reply.Body)
+	}
+	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken, started: started}
+	g.ExpiresIn, g.waited = fromMs(*body.ExpiresIn), fromMs(*body.Waited)
+	g.deadline = reply.Sent.Deadline(g.waited + g.ExpiresIn)
+	if body.FenceFrom != nil {
+		g.FenceFrom = *body.FenceFrom
+	} else if t.Limit == 0 {
+		g.FenceFrom = g.Token
+	}
+	return g, nil
+}
+
+// cleanUp releases the grant or cancels the wait that a failed acquire may have left. The release
+// supersedes the operation of the acquire, so that a delayed acquire is not granted afterwards.
+func (c *Client) cleanUp(ctx context.Context, t *terms, operation *transport.Operation, err error) {
+	operation.Supersede()
+	call := releaseCall(t.keys[0], t.UUID, 0)
+	call.Operation = operation
+	expiry := clock.Mono() + max(t.lease(), releaseMin)
+	r := &release{client: c, call: call, session: t.session, expiry: expiry, isQuiet: true}
+	r.background(ctx, err)
+}
+
+// describeRefusal adds the lock and its holder to the error for a lock that is held.
+func (c *Client) describeRefusal(err error, t *terms, key string, body []byte) error {
+	var refusal struct{ Holder *lockView }
+	if e, ok := err.(*Error); ok && e.Code == "lock_held" && json.Unmarshal(body, &refusal) == nil {
+		if t.waitsForDeadline {
+			e.cause = context.DeadlineExceeded
+		}
+		if refusal.Holder == nil {
+			e.Message += fmt.Sprintf(" (lock %q)", key)
+			return e
+		}
+		e.Holder = refusal.Holder.holder(c.prefix)
+		e.Holder.Key = cmp.Or(e.Holder.Key, key)
+		e.Message += fmt.Sprintf(" (lock %q, owner %q, token %d)", e.Holder.Key, e.Holder.Owner, e.Holder.Token)
+	}
+	return err
+}

@@ -1,0 +1,153 @@
+package evermind
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"evermind.sh/evermind/internal/reload"
+)
+
+const defaultTimeout = 3 * time.Second
+
+// Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.
+type Config struct {
+	// APIKey authenticates the client. The default is $EVERMIND_API_KEY.
+	APIKey string
+	// APIKeyFile is the path of a file with the API key, which is read again when it changes. It is
+	// ignored if APIKey is set. The default is $EVERMIND_API_KEY_FILE, unless $EVERMIND_API_KEY is set.
+	APIKeyFile string
+	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port. The client
+	// starts at a random node and stays with a node that responds. The default is the comma-separated
+	// $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". HTTP_PROXY is ignored. Each address
+	// of a name counts as a node, up to 16.
+	Endpoints []string
+	// Timeout is the time after its wait, or after its start if it has no wait, at which a call fails
+	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 3 s. It includes
+	// retries, queueing in the client and connecting. It does not apply to renewals and watchers.
+	Timeout time.Duration
+	// CAFile is the path of the PEM certificates to trust instead of the system's. The default is
+	// $EVERMIND_CA_FILE. The file is read again when it changes. It is ignored if TLS has RootCAs.
+	CAFile string
+	// TLS optionally has further settings, such as a client certificate.
+	TLS *tls.Config
+	// RoundTripper optionally sends all requests, for example through a proxy. It then owns DNS, TLS
+	// and connections, so CAFile and TLS must not be set. It must end a request whose context is done,
+	// and must not limit connections or retry: renewals would wait behind other requests.
+	RoundTripper http.RoundTripper
+	// Prefix is added to every key, and removed from the keys in results.
+	Prefix string
+	// Owner is the label that other clients see on locks and sessions: up to 128 bytes. The default
+	// is user@host:pid.
+	Owner string
+	// Logger gets losses and failed releases at level Warn, and retries at level Info. By default the
+	// warnings go to [slog.Default], and retries are not logged.
+	Logger *slog.Logger
+	// Hook optionally gets an event for each acquire, loss, retry and release. Its context has the
+	// values of the caller's context, and may be done. Hook must be safe for concurrent use. It delays
+	// the acquire or release that it reports, but no renewal and no signal of a loss. A panic is logged.
+	Hook func(context.Context, HookEvent)
+	// TraceParent optionally returns the W3C traceparent header for the context of a call, or "". It
+	// must not block. A batch carries the header of its first call.
+	TraceParent func(context.Context) string
+}
+
+// Format prints the configuration without its secrets, for every verb.
+func (c Config) Format(state fmt.State, _ rune) {
+	fmt.Fprintf(state, "{Endpoints:%v CAFile:%s Prefix:%s Owner:%s}", c.Endpoints, c.CAFile, c.Prefix, c.Owner)
+}
+
+// LogValue implements [slog.LogValuer], and omits the secrets.
+func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(c)) }
+
+func (c Config) validate() error {
+	if c.RoundTripper != nil && (c.TLS != nil || c.CAFile != "") {
+		return invalid("TLS and CAFile have no effect with a RoundTripper; configure TLS in the RoundTripper")
+	}
+	_, err := toMs("the timeout", cmp.Or(c.Timeout, defaultTimeout), time.Millisecond, day)
+	return err
+}
+
+func (c Config) endpoints() []string {
+	if len(c.Endpoints) > 0 {
+		return c.Endpoints
+	}
+	if urls := strings.Fields(strings.ReplaceAll(os.Getenv("EVERMIND_BASE_URL"), ",", " ")); len(urls) > 0 {
+		return urls
+	}
+	return []string{"http://127.0.0.1:7601", "http://127.0.0.1:7602", "http://127.0.0.1:7603"}
+}
+
+func (c Config) apiKey() (*reload.Value[string], error) {
+	key, path := c.APIKey, c.APIKeyFile
+	if key == "" && path == "" {
+		key, path = strings.TrimSpace(os.Getenv("EVERMIND_API_KEY")), os.Getenv("EVERMIND_API_KEY_FILE")
+	}
+	if key == "" && path != "" {
+		return load("API key", path, parseAPIKey)
+	}
+	if key == "" || !isVisibleASCII(key) {
+		return nil, invalid("the API key is missing or malformed; set Config.APIKey, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
+	}
+	return reload.Constant(key), nil
+}
+
+// rootCAs returns nil if no CA file applies.
+func (c Config) rootCAs() (*reload.Value[*x509.CertPool], error) {
+	path := cmp.Or(c.CAFile, os.Getenv("EVERMIND_CA_FILE"))
+	if path == "" || c.RoundTripper != nil || c.TLS != nil && c.TLS.RootCAs != nil {
+		return nil, nil
+	}
+	return load("CA", path, parseCAs)
+}
+
+func load[T any](name, path string, parse func([]byte) (T, error)) (*reload.Value[T], error) {
+	value, err := reload.File(path, parse)
+	if err != nil {
+		return nil, &Error{Code: "invalid_request", Message: "cannot use the " + name + " file " + path, cause: err}
+	}
+	return value, nil
+}
+
+func parseAPIKey(content []byte) (string, error) {
+	key := string(bytes.TrimSpace(content))
+	if key == "" || !isVisibleASCII(key) {
+		return "", errors.New("it must contain one API key and nothing else")
+	}
+	return key, nil
+}
+
+func parseCAs(content []byte) (*x509.CertPool, error) {
+	// A half-written bundle may lack the CA that is in use.
+	isComplete := bytes.Count(content, []byte("-----BEGIN CERTIFICATE-----")) ==
+		bytes.Count(content, []byte("-----END CERTIFICATE-----"))
+	pool := x509.NewCertPool()
+	if !isComplete || !pool.AppendCertsFromPEM(content) {
+		return nil, errors.New("it must contain complete PEM certificates")
+	}
+	return pool, nil
+}
+
+func isVisibleASCII(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r < '!' || r > '~' })
+}
+
+// defaultOwner returns user@host:pid, or "" if the server might refuse that.
+func defaultOwner() string {
+	host, _ := os.Hostname()
+	user := cmp.Or(os.Getenv("USER"), os.Getenv("USERNAME"))
+	owner := strings.TrimPrefix(fmt.Sprintf("%s@%s:%d", user, host, os.Getpid()), "@")
+	if len(owner) > 128 || !isVisibleASCII(owner) {
+		return ""
+	}
+	return owner
+}

@@ -1,0 +1,179 @@
+package evermind
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/lease"
+)
+
+// hold is the state of a [Lock]. The client refers only to the hold, so that it notices when the
+// application drops the Lock.
+type hold struct {
+	client  *Client
+	session *session
+	terms   *terms
+	grant   Grant
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	keeper  *lease.Keeper // Nil for a session's lock without a maximum hold time.
+	expiry  atomic.Int64  // An upper bound of the lease's end, on the monotonic clock.
+	renewed atomic.Int64  // The monotonic time at which the last renewal began.
+
+	ended atomic.Bool // Lost, or its release has begun.
+	loss  atomic.Pointer[error]
+
+	unlock    sync.Once
+	unlockErr error
+	unlocked  chan struct{}
+}
+
+// holdKey marks the contexts that descend from the context of a lock.
+type holdKey struct{ hold *hold }
+
+// acquire acquires a lock with a lease. If a renewal is already due, it waits for the renewal.
+func (h *hold) acquire(ctx, parent context.Context) (err error) {
+	if h.grant, err = h.client.acquire(ctx, h.terms); err != nil {
+		return err
+	}
+	h.expiry.Store(int64(clock.Mono() + h.grant.ExpiresIn))
+	h.keeper = &lease.Keeper{
+		Period: h.terms.lease(), Renew: h.renew, Expired: h.expire,
+		Tasks: &h.client.tasks, Monitor: &h.client.monitor,
+	}
+	if err := h.register(parent); err != nil {
+		return err
+	}
+	if renewed := h.keeper.Start(h.grant.deadline); renewed != nil {
+		select {
+		case <-renewed:
+		case <-h.ctx.Done():
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// register creates the lock's context. From then on, other goroutines can end the lock.
+func (h *hold) register(parent context.Context) error {
+	h.ctx, h.cancel = context.WithCancelCause(context.WithValue(parent, holdKey{h}, true))
+	h.client.mu.Lock()
+	defer h.client.mu.Unlock()
+	if h.client.closed {
+		h.ended.Store(true)
+		return closed()
+	}
+	h.client.locks[h] = struct{}{}
+	return nil
+}
+
+// renew extends the lease by the time used, so that at most one lease remains.
+func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, error) {
+	h.renewed.Store(int64(clock.Mono()))
+	unused := max(0, time.Duration(h.expiry.Load())-clock.Mono())
+	// The server refuses a remaining lease above 24 h.
+	by := min(h.keeper.Period, day-time.Minute) - unused
+	request := holderBody{Key: h.terms.keys[0], UUID: h.grant.UUID, ExtendBy: max(1, by.Milliseconds())}
+	g, possible, err := h.client.extend(ctx, request, hedge)
+	if 0 < possible && possible < request.ExtendBy {
+		request.ExtendBy = possible
+		g, _, err = h.client.extend(ctx, request, hedge)
+	}
+	if err == nil && g.Token != h.grant.Token {
+		err = &Error{Code: "grant_ended", Message: "its uuid has another grant"}
+	}
+	if err == nil {
+		h.expiry.Store(int64(clock.Mono() + g.ExpiresIn))
+	} else if hasEnded(err) {
+		h.expire(err)
+	}
+	return g.deadline, err
+}
+
+func (h *hold) left() time.Duration {
+	left := Forever
+	if h.keeper != nil {
+		left = h.keeper.Left()
+	}
+	if h.session != nil {
+		left = min(left, h.session.remaining())
+	}
+	return left
+}
+
+func (h *hold) release(ctx context.Context, after time.Duration) error {
+	c, s := h.client, h.session
+	if h.keeper != nil && !h.ended.Load() {
+		h.keeper.Check() // After a pause of the process, this may run before the timer.
+	}
+	doubted := h.left() <= 0
+	h.end(context.Canceled)
+	defer h.forget()
+	if s != nil && s.ctx.Err() != nil {
+		return h.lose(context.Cause(s.ctx))
+	}
+	call := releaseCall(h.terms.keys[0], h.grant.UUID, after)
+	call.Operation = c.transport.Begin(call)
+	r := &release{
+		client: c, call: call, session: s, subject: h.grant.Key,
+		// A renewal may have been applied without a response.
+		expiry: max(time.Duration(h.expiry.Load()), time.Duration(h.renewed.Load())+h.terms.lease()),
+		ended: func(err error) {
+			c.telemetry.emit(ctx, HookEvent{Kind: HookRelease, Key: h.grant.Key, Err: err})
+		},
+	}
+	isGone, err := r.run(ctx)
+	// Only a confirmed release proves that a doubted lock was held until then.
+	switch {
+	case h.loss.Load() != nil:
+		return *h.loss.Load()
+	case err == nil || !doubted && isGone:
+		return nil
+	case doubted || hasEnded(err):
+		return h.lose(err)
+	}
+	return err
+}
+
+// expire reports a loss, unless the release has begun. The release then decides the outcome: a
+// renewal that it overtook is refused although the lock was held to the end.
+func (h *hold) expire(cause error) {
+	if !h.ended.Load() {
+		h.lose(cause)
+	}
+}
+
+// lose records a loss and returns its error. Only the first cause counts.
+func (h *hold) lose(cause error) error {
+	err := lost("the "+h.grant.String(), cause)
+	if h.loss.CompareAndSwap(nil, &err) {
+		h.end(err)
+		h.forget()
+		warning := "lost a lock"
+		if h.session != nil && h.session.ctx.Err() != nil {
+			warning = "" // A session logs its own loss.
+		}
+		h.client.reportLoss(h.ctx, h.grant.Key, warning, err)
+	}
+	return *h.loss.Load()
+}
+
+func (h *hold) end(cause error) {
+	h.ended.Store(true)
+	h.cancel(cause)
+	if h.keeper != nil {
+		h.keeper.Stop()
+	}
+}
+
+func (h *hold) forget() {
+	h.client.mu.Lock()
+	defer h.client.mu.Unlock()
+	delete(h.client.locks, h)
+	if h.session != nil {
+		delete(h.session.locks, h)
+	}
+}

@@ -1,0 +1,143 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+// Call is an API request with its time limits.
+type Call struct {
+	// Path includes the query.
+	Path string
+	// Body is a JSON object. A call without a body is a GET.
+	Body []byte
+	// Window is the longest wait for a lock or an event.
+	Window time.Duration
+	// WindowMax is the longest wait that the server allows. If it is set, the transport adds the
+	// retry fields to Body, and renews a longer wait.
+	WindowMax time.Duration
+	// Timeout is the time after the window at which the call fails.
+	Timeout time.Duration
+	// Hedge is the time without a response after which the next node gets the request too. The
+	// default depends on the lane.
+	Hedge time.Duration
+	// Overlap is the time after which a waiting request gets a successor, if less than the default.
+	Overlap time.Duration
+	// Once forbids repeating a request that may have taken effect.
+	Once bool
+	// Alone forbids batching, so that a cancellation closes the connection.
+	Alone bool
+	// Operation numbers the call, and stays open after it. By default, a write has its own.
+	Operation *Operation
+}
+
+// call is a [Call] in progress. Times are on the monotonic clock.
+type call struct {
+	Call
+	route
+	t                   *Transport
+	ctx                 context.Context
+	traceParent         string
+	waitsUntil, expires time.Duration
+
+	done       chan struct{}
+	ended      bool
+	reply      Reply
+	answeredBy *flight
+
+	newest      *attempt   // The only attempt that may be sent, hedged or retried.
+	open        []*attempt // The attempts in flight, oldest first.
+	last        *node      // The node of the last request.
+	part        *part      // Nil if the next request begins a part.
+	hedges      int
+	sent        int           // The requests that may have left the machine.
+	queuedUntil time.Duration // The cluster may keep a queue position until then, without a request.
+	history
+}
+
+// attempt is one try of a call. It is sent at most once.
+type attempt struct {
+	call   *call
+	reason *Reply // The reason for a retry or a hedge, or nil.
+	alone  bool
+
+	// These fields are set when the attempt is sent.
+	flight            *flight
+	part              *part
+	client, operation string
+}
+
+func (t *Transport) newCall(ctx context.Context, params Call) *call {
+	c := &call{Call: params, route: routes[params.Path], t: t, ctx: ctx, done: make(chan struct{})}
+	c.waitsUntil = clock.Mono() + min(c.Window, clock.Never)
+	c.expires = c.waitsUntil + min(cmp.Or(c.Timeout, t.config.Timeout), clock.Never)
+	if t.config.TraceParent != nil {
+		c.traceParent = t.config.TraceParent(ctx)
+	}
+	return c
+}
+
+// next returns a new attempt, which replaces any attempt that has not been sent.
+func (c *call) next(reason *Reply) *attempt {
+	c.newest = &attempt{call: c, reason: reason, alone: c.Alone || c.batchOp == ""}
+	return c.newest
+}
+
+// mayWait returns true if a single request would wait for a lock or an event.
+func (c *call) mayWait() bool { return c.Window > 0 && (c.part == nil || c.part.window > 0) }
+
+func (c *call) isLongPoll() bool { return c.Window > 0 && c.Body == nil }
+
+func (c *call) hasWaitingRequest() bool {
+	return slices.ContainsFunc(c.open, func(a *attempt) bool { return a.flight.lane.kind == waits })
+}
+
+// mayBeQueued returns true if the call may have a position in the queue of its lock.
+func (c *call) mayBeQueued() bool {
+	return c.mayWait() && (c.hasWaitingRequest() || clock.Mono() < c.queuedUntil)
+}
+
+func (c *call) end(reply Reply) {
+	reply.Forgotten, reply.Unsent = c.forgotten, c.sent == 0
+	c.reply, c.ended, c.newest = reply, true, nil
+	c.keepOpen(0)
+	close(c.done)
+}
+
+// keepOpen abandons all attempts in flight except the newest count.
+func (c *call) keepOpen(count int) {
+	for len(c.open) > count {
+		c.open[0].abandon()
+	}
+}
+
+// isObsolete returns true if an attempt must not be sent. The caller may not have woken up yet.
+func (a *attempt) isObsolete(now time.Duration) bool {
+	return a != a.call.newest || now >= a.call.expires || a.call.ctx.Err() != nil
+}
+
+// costsToken returns true if the attempt is subject to the retry budget.
+func (a *attempt) costsToken() bool { return a.reason != nil && a.call.lane == general }
+
+// detach removes the attempt from its call, and returns false if it was not in flight.
+func (a *attempt) detach() bool {
+	i := slices.Index(a.call.open, a)
+	if i >= 0 {
+		a.call.open = slices.Delete(a.call.open, i, i+1)
+	}
+	return i >= 0
+}
+
+// abandon ignores the attempt's reply, and closes the request if no other call needs it.
+func (a *attempt) abandon() {
+	if a.detach() {
+		a.flight.abandoned++
+		if a.flight.abandoned == len(a.flight.attempts) {
+			a.flight.cancel()
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+// The most addresses of a name, the longest look-up, and the least time between two look-ups.
+const addressesMax, lookupMax, lookupInterval = 16, 15 * time.Second, time.Second
+
+// LookUp resolves a name. Only tests change it.
+var LookUp = func(ctx context.Context, host string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+}
+
+// endpoint is a configured URL.
+type endpoint struct {
+	url, host  string
+	isName     bool // The transport resolves the host, and has a node for each address.
+	nextLookup time.Duration
+}
+
+func (t *Transport) addEndpoints(texts []string) error {
+	for i, text := range texts {
+		u, err := url.Parse(strings.TrimSpace(text))
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" ||
+			u.User != nil || strings.ContainsAny(text, "?#") {
+			// The text may contain a password.
+			return fmt.Errorf("endpoint %d must look like http://host:port or https://host:port", i+1)
+		}
+		e := &endpoint{url: strings.TrimRight(u.String(), "/"), host: u.Hostname()}
+		_, err = netip.ParseAddr(e.host)
+		e.isName = err != nil && t.config.RoundTripper == nil
+		t.nodes = append(t.nodes, t.newNode(e, netip.Addr{}))
+	}
+	// Random, so that clients with the same list do not all use its first node.
+	t.current = t.nodes[rand.IntN(len(t.nodes))]
+	return nil
+}
+
+// resolve looks up a name in the background. Calls use the previous nodes meanwhile, and after a
+// failure.
+func (t *Transport) resolve(e *endpoint) {
+	if !e.isName || clock.Mono() < e.nextLookup {
+		return
+	}
+	e.nextLookup = clock.Never
+	t.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(t.open, lookupMax)
+		defer cancel()
+		addresses, err := LookUp(ctx, e.host)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		e.nextLookup = clock.Mono() + lookupInterval
+		if err == nil && len(addresses) > 0 {
+			t.setAddresses(e, addresses)
+		}
+	})
+}
+
+// setAddresses replaces the nodes of an endpoint. A node whose address remains keeps its state.
+func (t *Transport) setAddresses(e *endpoint, addresses []netip.Addr) {
+	var nodes, removed []*node
+	used := map[netip.Addr]bool{}
+	for _, n := range t.nodes {
+		switch {
+		case n.endpoint != e:
+			nodes = append(nodes, n)
+		case slices.Contains(addresses, n.address):
+			nodes, used[n.address] = append(nodes, n), true
+		default:
+			removed, n.isRemoved = append(removed, n), true
+		}
+	}
+	// A random order spreads clients over the nodes, and mixes IPv4 with IPv6.
+	for _, i := range rand.Perm(len(addresses)) {
+		if address := addresses[i]; !used[address] && len(used) < addressesMax {
+			nodes, used[address] = append(nodes, t.newNode(e, address)), true
+		}
+	}
+	t.nodes = nodes
+	if t.current.isRemoved {
+		t.current = nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.endpoint == e })]
+	}
+	for _, n := range removed {
+		n.reroute()
+		t.tasks.Go(n.closeIdle)
+	}
+}

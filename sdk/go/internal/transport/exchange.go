@@ -1,0 +1,123 @@
+package transport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+)
+
+// The largest response body in bytes. The server's pages and batches have about 1 MiB.
+const responseMax = 16 << 20
+
+// exchange sends the request, and returns a reply for each attempt. It reads only fields that do
+// not change, and so needs no mutex.
+func (f *flight) exchange() []Reply {
+	config, endpoint := &f.lane.t.config, f.lane.node.endpoint.url
+	retried := slices.IndexFunc(f.attempts, func(a *attempt) bool { return a.reason != nil })
+	if retried >= 0 && config.OnRetry != nil {
+		config.OnRetry(f.attempts[retried].call.ctx, endpoint, f.attempts[retried].reason)
+	}
+	apiKey := config.APIKey.Get()
+	replies := f.parse(f.roundTrip(apiKey))
+	isUnauthorized := func(r Reply) bool { return r.Status == http.StatusUnauthorized }
+	hasNewKey := slices.ContainsFunc(replies, isUnauthorized) && config.APIKey.Reload() != apiKey
+	for i := range replies {
+		replies[i].redact(apiKey)
+		if hasNewKey && isUnauthorized(replies[i]) {
+			replies[i].repeat = keyChanged
+		}
+	}
+	return replies
+}
+
+func (f *flight) parse(response *http.Response, body []byte, err error) []Reply {
+	if err == nil && f.isBatch && response.StatusCode == http.StatusOK {
+		if replies := decodeBatch(body, len(f.attempts)); replies != nil {
+			return replies
+		}
+	}
+	whole, endpoint := unanswered, f.lane.node.endpoint.url
+	if err == nil {
+		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
+		whole = parseReply(response.StatusCode, body, seconds)
+		if f.isBatch {
+			whole = batchFailure(endpoint, whole)
+		}
+	} else if f.ctx.Err() == nil {
+		whole = unreachable(endpoint, err)
+	}
+	return slices.Repeat([]Reply{whole}, len(f.attempts))
+}
+
+func (f *flight) newRequest(apiKey string) (*http.Request, error) {
+	t, first := f.lane.t, f.attempts[0]
+	header := http.Header{}
+	set := func(name, value string) {
+		if value != "" {
+			header[name] = []string{value}
+		}
+	}
+	set("User-Agent", t.config.UserAgent)
+	set("Traceparent", first.call.traceParent)
+	set("Evermind-Cluster", t.cluster.name())
+	if apiKey != "" {
+		set("Authorization", "Bearer "+apiKey)
+	}
+	method, path, body := http.MethodGet, first.call.Path, first.part.body
+	if f.isBatch {
+		path, body = "/v1/batch", encodeBatch(f.attempts)
+	} else {
+		set("Evermind-Client", first.client)
+		set("Evermind-Operation", first.operation)
+	}
+	if body != nil {
+		method = http.MethodPost
+		set("Content-Type", "application/json")
+	}
+	ctx := f.ctx
+	if f.lane.kind == waits {
+		// net/http lets a dial outlive its request, and this pool has no limit on connections.
+		ctx = context.WithValue(ctx, abortKey{}, ctx)
+	}
+	request, err := http.NewRequestWithContext(ctx, method, f.lane.node.endpoint.url+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header = header
+	return request, nil
+}
+
+// roundTrip bypasses [http.Client], which would follow redirects. [http.Transport] repeats a POST
+// only if none of it was written, provided that it has no Idempotency-Key header.
+func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
+	request, err := f.newRequest(apiKey)
+	if err != nil {
+		return nil, nil, err
+	}
+	sender := f.lane.t.config.RoundTripper
+	if sender == nil {
+		sender = f.lane.pool
+	}
+	response, err := sender.RoundTrip(request)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer response.Body.Close()
+	var body bytes.Buffer
+	body.Grow(int(min(max(response.ContentLength, 0), responseMax)) + bytes.MinRead)
+	if _, err := body.ReadFrom(io.LimitReader(response.Body, responseMax+1)); err != nil {
+		return nil, nil, err
+	}
+	if body.Len() > responseMax {
+		return nil, nil, errors.New("the response is larger than 16 MiB")
+	}
+	// The request was sent before the client moved to its cluster. A grant may have a lower token.
+	if !f.lane.t.cluster.admit(response) && response.StatusCode != http.StatusMisdirectedRequest {
+		return nil, nil, errors.New("the response is from another cluster")
+	}
+	return response, body.Bytes(), nil
+}

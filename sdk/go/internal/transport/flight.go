@@ -1,0 +1,163 @@
+package transport
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+const (
+	// A request of a lane is closed after this time, which frees its place.
+	requestMax = 5 * time.Second
+	// The longest request that waits for a lock, because proxies close idle requests.
+	waitingRequestMax = 25 * time.Second
+	// The time for the response to a long poll after its window.
+	pollGrace = 1500 * time.Millisecond
+)
+
+// flight is one HTTP request. Times are on the monotonic clock.
+type flight struct {
+	lane     *lane
+	attempts []*attempt
+	isBatch  bool
+	sent     clock.Moment
+	// The context is cancelled only to abort the request. No parent refers to it.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	timer            *time.Timer
+	hedge            time.Duration // The shortest hedge delay of the calls.
+	lateAt, closesAt time.Duration
+	abandoned        int // The attempts whose calls need no reply.
+	isLate, ended    bool
+	callers          sync.WaitGroup // The calls that it has answered, until they return.
+}
+
+// newFlight takes a place in the lane for prepared attempts. The caller must run the flight.
+func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
+	f := &flight{lane: l, attempts: attempts, isBatch: isBatch, sent: clock.Now(), hedge: clock.Never}
+	first, now := attempts[0].call, f.sent.Mono
+	f.ctx, f.cancel = context.WithCancel(context.WithoutCancel(first.ctx))
+	l.flights++
+	for _, a := range attempts {
+		c := a.call
+		a.flight = f
+		c.open, c.last = append(c.open, a), l.node
+		c.sent++
+		f.hedge = min(f.hedge, c.hedgeDelay())
+	}
+	successorAt := clock.Never
+	switch {
+	case l.kind != waits:
+		f.lateAt, f.closesAt = now+f.hedge, now+requestMax
+	case first.isLongPoll():
+		// There is no hedge, because each request counts against the server's limit on watchers.
+		f.closesAt = now + first.Window + pollGrace
+		f.lateAt = f.closesAt
+	default:
+		first.keepOpen(waitingRequestsMax)
+		f.lateAt, f.closesAt = max(now, first.waitsUntil)+f.hedge, now+waitingRequestMax
+		successorAt = now + first.successorDelay()
+	}
+	f.timer = time.AfterFunc(min(successorAt, f.lateAt, f.closesAt)-now, f.overdue)
+	return f
+}
+
+// overdue hedges the calls of an unanswered request, and finally closes the request. It recurs
+// while the request is late, so that no attempt stays queued behind requests that hang.
+func (f *flight) overdue() {
+	t := f.lane.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f.ended || f.ctx.Err() != nil {
+		return
+	}
+	now := clock.Mono()
+	if now >= f.lateAt {
+		if !f.isLate && t.hasSoleNode() {
+			// Behind a load balancer, the idle connections may lead to the same node.
+			t.tasks.Go(f.lane.pool.CloseIdleConnections)
+		}
+		f.isLate, f.lateAt = true, now+f.hedge
+		t.markSlow(f.lane.node)
+	}
+	if now >= f.closesAt {
+		f.cancel()
+		return
+	}
+	for _, a := range f.attempts {
+		if a == a.call.newest {
+			a.call.hedge(f.isLate)
+		}
+	}
+	f.timer.Reset(min(f.lateAt, f.closesAt) - now)
+}
+
+// run sends the request, and passes the replies to the calls. The caller does not hold the mutex.
+func (f *flight) run() {
+	replies := f.exchange()
+	t := f.lane.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f.ended = true
+	f.timer.Stop()
+	f.lane.flights--
+	f.judgeNode(replies)
+	f.callers.Add(1) // Until all replies are delivered.
+	defer f.callers.Done()
+	if f.isBatch && f.lane.kind != renewals {
+		t.waking.Store(&f.callers)
+	}
+	retries := map[time.Duration][]*attempt{} // By their least delay.
+	for i, a := range f.attempts {
+		if !a.detach() {
+			continue
+		}
+		reply := &replies[i]
+		reply.Sent = f.sent
+		if least, retry := a.call.receive(a, reply); retry {
+			retries[least] = append(retries[least], a.call.next(reply))
+		}
+	}
+	for least, attempts := range retries {
+		t.retry(attempts, least)
+	}
+	f.lane.startSender()
+}
+
+// judgeNode records the outcome of the request for the choice of later nodes.
+func (f *flight) judgeNode(replies []Reply) {
+	t, n := f.lane.t, f.lane.node
+	failed := true
+	for i := range replies {
+		failed = failed && replies[i].blamesNode()
+	}
+	switch {
+	case n.isRemoved:
+		t.tasks.Go(n.closeIdle)
+	case replies[0].repeat == batchRefused:
+		f.lane.singlesUntil = clock.Mono() + singlesFor
+	case !failed:
+		t.markResponsive(n, f.isLate)
+	case f.ctx.Err() == nil:
+		t.markSlow(n)
+	}
+}
+
+// retry sends attempts after one delay with full jitter, so that they share a request again.
+func (t *Transport) retry(attempts []*attempt, least time.Duration) {
+	var sum time.Duration
+	for _, a := range attempts {
+		sum += a.call.backoff()
+	}
+	time.AfterFunc(least+rand.N(sum/time.Duration(len(attempts))), func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for _, a := range attempts {
+			t.route(a)
+		}
+	})
+}

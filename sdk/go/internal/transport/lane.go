@@ -1,0 +1,125 @@
+package transport
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+type laneKind int
+
+const (
+	general laneKind = iota
+	renewals
+	releases
+	// Requests that wait for a lock or an event never queue. The callers limit their number.
+	waits
+	laneCount
+)
+
+// The most requests in flight. For waits, the number beyond which an acquire starts in a batch.
+var widths = [laneCount]int{general: 16, renewals: 4, releases: 4, waits: 16}
+
+// lane has the connections and the queue for one kind of request to one node.
+type lane struct {
+	t    *Transport
+	node *node
+	kind laneKind
+	pool *http.Transport
+
+	// The queued attempts, oldest first. The throttled attempts need a token.
+	ready, throttled []*attempt
+	flights          int
+	hasSender        bool // A sender has been started, and has not looked at the queue yet.
+	awaitsToken      bool
+	singlesUntil     time.Duration
+}
+
+func (l *lane) isFull() bool { return l.flights >= widths[l.kind] }
+
+func (l *lane) push(a *attempt) {
+	if a.costsToken() {
+		l.throttled = append(l.throttled, a)
+	} else {
+		l.ready = append(l.ready, a)
+	}
+	l.startSender()
+}
+
+func (l *lane) startSender() {
+	if !l.hasSender && !l.isFull() && len(l.ready)+len(l.throttled) > 0 {
+		l.hasSender = true
+		l.t.tasks.Go(l.send)
+	}
+}
+
+// send sends one request.
+func (l *lane) send() {
+	// The callers of an answered batch are ready to run, and often make their next call at once.
+	// Letting them return first keeps them in one batch, without a timer and without yielding to
+	// unrelated goroutines.
+	if callers := l.t.waking.Load(); callers != nil && l.kind != renewals {
+		callers.Wait()
+	}
+	l.t.mu.Lock()
+	l.hasSender = false
+	f := l.take()
+	if f != nil {
+		l.startSender()
+	}
+	l.t.mu.Unlock()
+	if f != nil {
+		f.run()
+	}
+}
+
+// take returns the next request, or nil if none can be sent now.
+func (l *lane) take() *flight {
+	if l.isFull() {
+		return nil
+	}
+	now := clock.Mono()
+	b := batch{now: now, isRefused: now < l.singlesUntil}
+	if delay := l.t.budget.delay(now); delay == 0 {
+		l.throttled = b.fill(l.throttled)
+	} else if len(l.throttled) > 0 && !l.awaitsToken {
+		l.awaitsToken = true
+		time.AfterFunc(delay, l.resume)
+	}
+	if len(b.attempts) > 0 {
+		l.t.budget.spend(now)
+	}
+	l.ready = b.fill(l.ready)
+	if len(b.attempts) == 0 {
+		return nil
+	}
+	if len(b.attempts) > 1 || !b.attempts[0].call.mayWait() {
+		return l.newFlight(b.attempts, len(b.attempts) > 1)
+	}
+	if waiting := l.node.lanes[waits]; b.isSingle || !waiting.isFull() {
+		return waiting.newFlight(b.attempts, false)
+	}
+	// A batch never waits, so only an acquire whose lock is held will need a connection of its own.
+	return l.newFlight(b.attempts, true)
+}
+
+// resume continues when the budget has a token, which another lane may take first.
+func (l *lane) resume() {
+	l.t.mu.Lock()
+	defer l.t.mu.Unlock()
+	now := clock.Mono()
+	l.throttled = slices.DeleteFunc(l.throttled, func(a *attempt) bool { return a.isObsolete(now) })
+	l.awaitsToken = false
+	l.startSender()
+}
+
+// reroute moves each queued attempt to the node that is now best for it.
+func (l *lane) reroute() {
+	queued := append(l.throttled, l.ready...)
+	l.throttled, l.ready = nil, nil
+	for _, a := range queued {
+		l.t.route(a)
+	}
+}

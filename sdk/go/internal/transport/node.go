@@ -1,0 +1,147 @@
+package transport
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+)
+
+// node is one address of an endpoint.
+type node struct {
+	endpoint *endpoint
+	address  netip.Addr // Zero if the node stands for the endpoint's host, as it is written.
+	lanes    [laneCount]*lane
+
+	markedAt  time.Duration // The monotonic time at which it was last marked as slow, or 0.
+	isRemoved bool
+}
+
+func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
+	n := &node{endpoint: e, address: address}
+	for kind := range laneCount {
+		n.lanes[kind] = &lane{t: t, node: n, kind: kind, pool: t.newPool(n, kind)}
+	}
+	return n
+}
+
+// isUnresolved returns true if the node stands for a name whose addresses are not known yet.
+func (n *node) isUnresolved() bool { return n.endpoint.isName && !n.address.IsValid() }
+
+// send queues an attempt in its lane, or sends it at once if it has a connection of its own.
+func (n *node) send(a *attempt) {
+	c := a.call
+	if c.mayBeQueued() || c.mayWait() && a.alone && !a.costsToken() {
+		a.prepare(clock.Mono())
+		c.t.tasks.Go(n.lanes[waits].newFlight([]*attempt{a}, false).run)
+	} else {
+		n.lanes[c.lane].push(a)
+	}
+}
+
+func (n *node) reroute() {
+	for _, l := range n.lanes {
+		l.reroute()
+	}
+}
+
+func (n *node) closeIdle() {
+	for _, l := range n.lanes {
+		l.pool.CloseIdleConnections()
+	}
+}
+
+func (t *Transport) hasSoleNode() bool { return len(t.nodes) == 1 && !t.nodes[0].isUnresolved() }
+
+// route sends an attempt to the best node for its call.
+func (t *Transport) route(a *attempt) {
+	if a.isObsolete(clock.Mono()) {
+		return
+	}
+	start := slices.Index(t.nodes, t.current)
+	if a.call.last != nil {
+		start = slices.Index(t.nodes, a.call.last) + 1
+	}
+	n := t.best(start, a.call.penalty)
+	if n.isUnresolved() {
+		t.resolve(n.endpoint)
+	}
+	n.send(a)
+}
+
+// best returns a node with the lowest penalty: the first from the index start on that is not slow,
+// or else the least recently marked.
+func (t *Transport) best(start int, penalty func(*node) int) *node {
+	var best *node
+	var lowest int
+	for i := range t.nodes {
+		n := t.nodes[(start+i)%len(t.nodes)]
+		if p := penalty(n); best == nil || p < lowest || p == lowest && n.markedAt < best.markedAt {
+			best, lowest = n, p
+		}
+	}
+	return best
+}
+
+// penalty is above 0 if the call itself has a reason to avoid a node.
+func (c *call) penalty(n *node) int {
+	switch {
+	case c.last == nil:
+		return 0
+	case c.gone != nil && slices.Contains(c.failedAt, n):
+		return 1
+	case !c.mayBeQueued():
+		return c.requestsAt(n)
+	case n == c.last: // An open request that waits is no sign of a failure.
+		return 1
+	}
+	return 0
+}
+
+func (c *call) requestsAt(n *node) (count int) {
+	for _, a := range c.open {
+		if a.flight.lane.node == n {
+			count++
+		}
+	}
+	return count
+}
+
+// markSlow moves new and queued calls away from a node.
+func (t *Transport) markSlow(n *node) {
+	n.markedAt = clock.Mono()
+	t.current = t.best(slices.Index(t.nodes, t.current), func(*node) int { return 0 })
+	t.resolve(n.endpoint)
+	if len(t.nodes) > 1 {
+		n.reroute()
+	}
+}
+
+// markResponsive clears the mark of a node. After a late response the node stays slow, but comes
+// before the other slow nodes, which may hang.
+func (t *Transport) markResponsive(n *node, isLate bool) {
+	if n.markedAt == 0 {
+		return
+	}
+	n.markedAt = 0
+	if isLate {
+		n.markedAt = time.Nanosecond
+	}
+	for _, other := range t.nodes {
+		if other.markedAt > n.markedAt {
+			other.reroute()
+		}
+	}
+}
+
+// MoveOn moves later calls away from a busy node, at most once a minute.
+func (t *Transport) MoveOn() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// The other nodes may be busy too, or unreachable.
+	if now := clock.Mono(); now >= t.nextMove {
+		t.nextMove = now + time.Minute
+		t.markSlow(t.current)
+	}
+}

@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/reload"
+)
+
+// silent reports each request, and never responds.
+type silent chan string
+
+func (s silent) RoundTrip(r *http.Request) (*http.Response, error) {
+	select {
+	case s <- r.URL.Path:
+	case <-r.Context().Done():
+	}
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func threeNodes(t *testing.T, sender http.RoundTripper) *Transport {
+	transport, err := New(Config{
+		Endpoints: []string{"http://a", "http://b", "http://c"},
+		APIKey:    reload.Constant(""), Timeout: time.Minute, RoundTripper: sender,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(transport.Close)
+	return transport
+}
+
+func TestBudgetIsRefilledBySuccessesAndTime(t *testing.T) {
+	var b budget
+	expect := func(now time.Duration, want int) {
+		t.Helper()
+		tokens := 0
+		for ; b.delay(now) == 0; tokens++ {
+			b.spend(now)
+		}
+		if tokens != want {
+			t.Errorf("%d tokens at %v, want %d", tokens, now, want)
+		}
+	}
+	expect(0, 100)
+	for range 35 {
+		b.earn()
+	}
+	expect(0, 3)
+	expect(time.Second, 10)
+	expect(time.Hour, 100)
+}
+
+func TestEmptyBudgetStopsOnlyTheHedgesOfTheThirdLane(t *testing.T) {
+	requests := make(silent)
+	transport := threeNodes(t, requests)
+	transport.budget.fullAt = clock.Mono() + time.Hour
+	go transport.Do(context.Background(), Call{Path: "/v1/locks", Hedge: time.Millisecond})
+	<-requests
+	go transport.Do(context.Background(), Call{Path: Extend, Body: []byte("{}"), Hedge: 10 * time.Millisecond})
+	for range 3 {
+		if path := <-requests; path != Extend {
+			t.Fatalf("%s was hedged without a token", path)
+		}
+	}
+}
+
+func TestOrderOfSlowNodes(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	a, b, c := transport.nodes[0], transport.nodes[1], transport.nodes[2]
+	expect := func(want *node) {
+		t.Helper()
+		if got := transport.best(0, func(*node) int { return 0 }); got != want {
+			t.Errorf("got %s, want %s", got.endpoint.url, want.endpoint.url)
+		}
+	}
+	b.markedAt, a.markedAt = time.Second, 2*time.Second
+	expect(c)
+	c.markedAt = 3 * time.Second
+	expect(b)
+	transport.markResponsive(a, true)
+	expect(a)
+	transport.markResponsive(c, false)
+	expect(c)
+}
+
+func TestNameKeepsAtMost16Addresses(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	var addresses []netip.Addr
+	for i := range 40 {
+		addresses = append(addresses, netip.MustParseAddr(fmt.Sprint("192.0.2.", i)))
+	}
+	name := transport.nodes[0].endpoint
+	transport.setAddresses(name, addresses)
+	before := transport.nodes
+	transport.setAddresses(name, addresses)
+	if len(before) != 2+16 || !slices.Equal(before, transport.nodes) {
+		t.Errorf("got the nodes %v, and then %v", before, transport.nodes)
+	}
+}

@@ -1,0 +1,5 @@
+//go:build !unix
+
+package waits
+
+func openFilesMax() uint64 { return usualOpenFilesMax }

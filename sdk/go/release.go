@@ -1,0 +1,173 @@
+package evermind
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/transport"
+)
+
+const (
+	// The most releases and clean-ups in the background. Further locks are left to expire.
+	backgroundReleasesMax = 10_000
+	// The least time for a release whose lease seems to have ended. Cluster time can fall behind.
+	releaseMin = 2 * time.Second
+	// The first and the longest pause after a failure that the transport does not retry.
+	releasePauseFirst, releasePauseMax = 500 * time.Millisecond, 2 * time.Second
+)
+
+// release ends a lock, a possible grant or a session. It is repeated until the cluster has decided
+// it, or its subject has expired.
+type release struct {
+	client *Client
+	call   transport.Call
+	// The subject expires with session, or else at the monotonic time expiry.
+	session *session
+	expiry  time.Duration
+	subject string // The key or the session's name, for the log.
+	isQuiet bool   // A failure needs no warning, or no further warning.
+	// ended optionally gets the final outcome.
+	ended func(error)
+}
+
+// run waits for the outcome until ctx is done or the client's timeout has passed, and then continues
+// in the background. isGone is true if err may be the effect of the release's own earlier attempt.
+func (r *release) run(ctx context.Context) (isGone bool, err error) {
+	r.client.tasks.Enter()
+	defer r.client.tasks.Leave()
+	if r.client.backgroundReleases.Load() >= backgroundReleasesMax/2 {
+		// Otherwise a shutdown that unlocks with a cancelled context could exceed the bound.
+		ctx = context.WithoutCancel(ctx)
+	}
+	reply, err := r.send(ctx, min(r.client.timeout, max(r.left(), releaseMin)))
+	if isUndecided(&reply) {
+		r.background(ctx, err)
+	} else {
+		r.end(outcome(&reply, err))
+	}
+	return releasedEarlier(&reply, err), err
+}
+
+// background repeats the release in a goroutine. err is the failure so far.
+func (r *release) background(ctx context.Context, err error) {
+	c := r.client
+	if c.backgroundReleases.Add(1) > backgroundReleasesMax {
+		c.backgroundReleases.Add(-1)
+		if r.session != nil { // It would keep the lock for ever.
+			r.session.lose(errors.New("too many releases are unconfirmed"))
+		}
+		r.end(err)
+		return
+	}
+	c.tasks.Go(func() {
+		defer c.backgroundReleases.Add(-1)
+		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		if r.session != nil {
+			defer context.AfterFunc(r.session.ctx, cancel)()
+		}
+		r.end(r.repeat(ctx, err))
+	})
+}
+
+func (r *release) repeat(ctx context.Context, err error) error {
+	for pause := releasePauseFirst; ; pause = min(2*pause, releasePauseMax) {
+		timeout := r.left()
+		if timeout <= 0 {
+			return err
+		}
+		if !r.isQuiet { // The warning is due after the client's timeout.
+			timeout = min(timeout, r.client.timeout)
+		}
+		var reply transport.Reply
+		if reply, err = r.send(ctx, timeout); !isUndecided(&reply) {
+			return outcome(&reply, err)
+		}
+		select {
+		case <-time.After(min(pause, r.left())):
+		case <-ctx.Done():
+			return err
+		case <-r.client.transport.Closed():
+			return err
+		}
+	}
+}
+
+func (r *release) left() time.Duration {
+	if r.session != nil {
+		return clock.Never
+	}
+	return r.expiry - clock.Mono()
+}
+
+func (r *release) send(ctx context.Context, timeout time.Duration) (transport.Reply, error) {
+	r.call.Timeout = timeout
+	reply, err := r.client.sendRelease(ctx, r.call)
+	if reply.Code != transport.Cancelled {
+		r.warn(err)
+	}
+	return reply, err
+}
+
+func (r *release) warn(err error) {
+	if err != nil && !hasEnded(err) && !r.isQuiet {
+		r.isQuiet = true
+		r.client.telemetry.warn("a release is unconfirmed", "of", r.subject, "error", err)
+	}
+}
+
+func (r *release) end(err error) {
+	if r.call.Operation != nil {
+		r.call.Operation.End()
+	}
+	if r.session == nil { // The end of a session releases its locks.
+		r.warn(err)
+	}
+	if r.ended != nil {
+		r.ended(err)
+	}
+}
+
+// isUndecided returns true if a release may succeed later, possibly with a new API key.
+func isUndecided(reply *transport.Reply) bool {
+	return reply.Undecided() || reply.Status == http.StatusUnauthorized
+}
+
+func releaseCall(key, uuid string, after time.Duration) transport.Call {
+	// A value that the server refuses would leave the lock held.
+	afterMs, _ := toMs("", min(max(after, 0), day), 0, day)
+	return transport.Call{Path: transport.Release, Body: encode(holderBody{Key: key, UUID: uuid, After: afterMs})}
+}
+
+// sendRelease releases a lock or closes a session.
+func (c *Client) sendRelease(ctx context.Context, call transport.Call) (transport.Reply, error) {
+	reply := c.transport.Do(ctx, call)
+	if reply.Code != "" || call.Path == transport.CloseSession {
+		return reply, decode(ctx, &reply, nil)
+	}
+	var body struct {
+		Released bool `json:"released"`
+	}
+	if decode(ctx, &reply, &body) != nil || !body.Released {
+		reply.Code = transport.NotUnderstood
+		return reply, notUnderstood()
+	}
+	return reply, nil
+}
+
+// releasedEarlier returns true if a release found the lock gone after an attempt that may have
+// succeeded, and whose outcome the cluster has dropped.
+func releasedEarlier(reply *transport.Reply, err error) bool {
+	return reply.Forgotten && (errors.Is(err, ErrNotFound) || errors.Is(err, ErrNotOwner))
+}
+
+// outcome returns the error of a release, unless an earlier attempt explains it.
+func outcome(reply *transport.Reply, err error) error {
+	if releasedEarlier(reply, err) {
+		return nil
+	}
+	return err
+}
