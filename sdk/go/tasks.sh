@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Usage: tasks.sh lint|test|nightly|driver|counter. The tests take the server from EVERMIND_BIN, or PATH.
+# Usage: tasks.sh lint|test|nightly|driver|counter|overload. The tests take the server from EVERMIND_BIN, or PATH.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 # The modules of `lint` and `test`, and the modules that take too long to compile for them.
 modules=(. tests integrations/evermindcron)
-nightly_modules=(examples/fencing)
+nightly_modules=(examples/fencing integrations/evermindotel)
 # Kubernetes compiles much faster without optimisation.
 unoptimised='-gcflags=k8s.io/...=-N -l -dwarf=false'
 
@@ -14,7 +14,7 @@ run_tests() {
   local log module status=0
   log=$(mktemp)
   for module in "$@"; do
-    go -C "$module" test -race -count=1 -v ./... >>"$log" 2>&1 || status=1
+    GORACE=atexit_sleep_ms=0 go -C "$module" test -race -count=1 -v ./... >>"$log" 2>&1 || status=1
   done
   if ((status)); then cat "$log"; fi
   count() { grep -c "^ *--- $1" "$log" || true; }
@@ -46,6 +46,7 @@ hosts() {
   test_with evermindk8s $runtime@v0.25.3 "$unoptimised" . ./testdata/manager
   run_tests integrations/evermindcron
   test_with evermindcron github.com/go-co-op/gocron/v2@v2.23.2 -race .
+  test_with evermindotel go.opentelemetry.io/otel/sdk@v1.48.0 -race .
 }
 
 case "${1:-}" in
@@ -76,12 +77,16 @@ case "${1:-}" in
     go build -race -o internal/conformance/driver ./internal/conformance
     printf '%s\n' env 'GORACE=halt_on_error=1 atexit_sleep_ms=0' "$PWD/internal/conformance/driver"
     ;;
+  overload)
+    go build -o internal/overload/worker ./internal/overload
+    echo "$PWD/internal/overload/worker"
+    ;;
   counter)
     go -C examples/fencing build -o worker/worker ./worker
     echo "$PWD/examples/fencing/worker/worker"
     ;;
   *)
-    echo "usage: $0 lint|test|nightly|driver|counter" >&2
+    echo "usage: $0 lint|test|nightly|driver|counter|overload" >&2
     exit 2
     ;;
 esac
