@@ -16,8 +16,9 @@ import sh.evermind.junit.EvermindExtension;
 @ExtendWith(EvermindExtension.class)
 class ReadmeTest {
   /** Runs an example in its own JVM, which must exit by itself, and returns its output. */
-  static String run(String example, DevCluster cluster) throws Exception {
+  static String run(String example, DevCluster cluster, String... options) throws Exception {
     ProcessBuilder builder = Threads.java(example);
+    builder.command().addAll(1, List.of(options));
     builder.environment().put("EVERMIND_BASE_URL", String.join(",", cluster.endpoints()) + ", ");
     builder.environment().put("EVERMIND_API_KEY", cluster.apiKey());
     cluster
@@ -37,7 +38,7 @@ class ReadmeTest {
 
   @Test
   void examplesRun(DevCluster cluster) throws Exception {
-    assertTrue(run("Locks", cluster).endsWith("writing [billing:shard-2]"));
+    assertTrue(run("Locks", cluster).endsWith("writing [shard-2]"));
     assertEquals("leader: 10.0.0.7\ngranted\nreleased", run("Election", cluster));
   }
 
