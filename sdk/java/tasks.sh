@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# The entry point for CI: tasks.sh lint | test | nightly | driver | counter | format. Needs JDK 17+ and Maven.
+# The entry point for CI: tasks.sh lint | test | nightly | driver | overload | counter | format. Needs JDK 17+ and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 repository=$HOME/.m2/repository
 json=$repository/com/grack/nanojson/1.10/nanojson-1.10.jar
+http=$repository/org/apache/httpcomponents/core5/httpcore5/5.3.6/httpcore5-5.3.6.jar
+libraries=$json:$http
 # Short-lived JVMs do not repay the optimizing compiler or a concurrent collector.
 quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData)
 
@@ -18,11 +20,11 @@ build_jar() {
   local jar=$1 sources sum
   mapfile -t sources < <(find evermind-sdk/src/main/java/sh "$2" -name '*.java' | sort)
   sum=$({ java -version 2>&1 && pwd && cat tasks.sh "${sources[@]}"; } | cksum)
-  [[ -f $json ]] || maven --projects evermind-sdk compile
+  [[ -f $json && -f $http ]] || maven --projects evermind-sdk compile
   [[ -f $jar.sum && $(<"$jar.sum") == "$sum" ]] && return
   rm -rf "$jar" "$jar".*
   mkdir -p "$jar.classes"
-  javac "${quick[@]/#/-J}" -encoding UTF-8 -proc:none -XDstringConcat=inline -cp "$json" \
+  javac "${quick[@]/#/-J}" -encoding UTF-8 -proc:none -XDstringConcat=inline -cp "$libraries" \
     -d "$jar.classes" "${sources[@]}" >&2
   jar "${quick[@]/#/-J}" --create --no-compress --file "$jar" -C "$jar.classes" .
   echo "$sum" >"$jar.sum"
@@ -32,7 +34,7 @@ driver() {
   local jar=$PWD/target/driver.jar
   build_jar "$jar" conformance/src/main/java
   # The JVM's own warnings would go to stdout.
-  local java=(java "${quick[@]}" -Xlog:disable -Xss512k -cp "$jar:$json")
+  local java=(java "${quick[@]}" -Xlog:disable -Xss512k -cp "$jar:$libraries")
   # A class data archive more than halves the cost of each start. A call to a closed port loads
   # most of the classes.
   if [[ ! -f $jar.jsa ]]; then
@@ -46,12 +48,18 @@ driver() {
   printf '%s\n' "${java[@]}" -XX:SharedArchiveFile="$jar.jsa" sh.evermind.Driver
 }
 
+overload() {
+  local jar=$PWD/target/driver.jar
+  build_jar "$jar" conformance/src/main/java
+  printf '%s\n' java "${quick[@]}" -Xlog:disable -Xss512k -cp "$jar:$libraries" sh.evermind.Overload
+}
+
 counter() {
   local jar=$PWD/target/counter.jar
   local jdbc=$repository/org/postgresql/postgresql/42.7.15/postgresql-42.7.15.jar
   [[ -f $jdbc ]] || maven --projects fencing --also-make test-compile
   build_jar "$jar" fencing/src/main/java
-  printf '%s\n' java "${quick[@]}" -Xlog:disable -cp "$jar:$json:$jdbc" fencing.Worker
+  printf '%s\n' java "${quick[@]}" -Xlog:disable -cp "$jar:$libraries:$jdbc" fencing.Worker
 }
 
 run_tests() {
@@ -68,7 +76,7 @@ case ${1:-} in
   test) run_tests ;;
   nightly)
     maven --projects evermind-shedlock,evermind-spring-integration --also-make -DskipTests package javadoc:javadoc
-    # Java 21 and later stop the HTTP client in another way.
+    # Java 21 and later have virtual threads, and other socket and TLS code.
     newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
     newest=${EVERMIND_NEWEST_JAVA:-$newest}
     if [[ ! -x $newest ]]; then
@@ -78,9 +86,10 @@ case ${1:-} in
     run_tests -Djvm="$newest" -DexcludedGroups=
     ;;
   driver) driver ;;
+  overload) overload ;;
   counter) counter ;;
   *)
-    echo "usage: $0 lint | test | nightly | driver | counter | format" >&2
+    echo "usage: $0 lint | test | nightly | driver | overload | counter | format" >&2
     exit 2
     ;;
 esac

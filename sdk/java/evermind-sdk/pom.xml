@@ -18,5 +18,11 @@
       <artifactId>nanojson</artifactId>
       <version>1.10</version>
     </dependency>
+    <!-- Blocking HTTP/1.1 without dependencies: see docs/internals/lab/java-http.md. -->
+    <dependency>
+      <groupId>org.apache.httpcomponents.core5</groupId>
+      <artifactId>httpcore5</artifactId>
+      <version>5.3.6</version>
+    </dependency>
   </dependencies>
 </project>

@@ -14,6 +14,8 @@
   <properties>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
+    <!-- `tasks.sh nightly` runs them. -->
+    <excludedGroups>nightly</excludedGroups>
   </properties>
 
   <dependencies>

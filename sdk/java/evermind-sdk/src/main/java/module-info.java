@@ -1,7 +1,8 @@
 /** The Java client of Evermind. Start with {@link sh.evermind.Evermind}. */
+@SuppressWarnings("requires-automatic")
 module sh.evermind {
   requires com.grack.nanojson;
-  requires java.net.http;
+  requires org.apache.httpcomponents.core5.httpcore5;
 
   exports sh.evermind;
   exports sh.evermind.errors;

@@ -15,7 +15,7 @@ public class Locks {
       stopOnLoss(evermind);
       reenter(evermind);
       share(evermind);
-      useSession(evermind);
+      useFuture(evermind);useSession(evermind);
     }
   }
 
@@ -62,7 +62,10 @@ public class Locks {
     evermind.withLock(LockRequest.of("account-7", "account-9"), lock -> write(lock));
   }
 
-  static void useSession(Evermind evermind) throws InterruptedException {
+  static void useFuture(Evermind evermind) {
+evermind.lockAsync(LockRequest.of("account-7")).orTimeout(10, TimeUnit.SECONDS).thenAccept(lock -> { try (lock) { write(lock); } }).join(); }
+
+static void useSession(Evermind evermind) throws InterruptedException {
     try (Session session = evermind.openSession(Duration.ofSeconds(15))) {
       for (int shard = 0; shard < 3; shard++) {
         write(session.lock("shard-" + shard));

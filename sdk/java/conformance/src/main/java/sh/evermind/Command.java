@@ -25,6 +25,7 @@ record Command(JsonObject fields) {
     JsonObject result = new JsonObject(remaining(grant.remaining()));
     result.put("fencingToken", grant.fencingToken());
     result.put("fenceFrom", grant.fenceFrom());
+    result.put("key", grant.key());
     result.put("uuid", grant.uuid());
     return result;
   }
@@ -43,6 +44,23 @@ record Command(JsonObject fields) {
 
   Duration time(String name) {
     return Duration.ofMillis(fields.getLong(name));
+  }
+
+  /** Returns the options of {@code connect}. */
+  Evermind.Builder options() {
+    Evermind.Builder builder = Evermind.builder();
+    for (String name : fields.keySet()) {
+      switch (name) {
+        case "endpoints" -> builder.endpoints(texts(name));
+        case "apiKey" -> builder.apiKey(text(name));
+        case "timeout" -> builder.timeout(time(name));
+        case "prefix" -> builder.prefix(text(name));
+        case "reentryCheck" -> builder.reentryCheck(fields.getBoolean(name));
+        case "telemetry", "traceparent" -> builder.telemetry(new Hook(this));
+        default -> {}
+      }
+    }
+    return builder;
   }
 
   LockRequest terms() {

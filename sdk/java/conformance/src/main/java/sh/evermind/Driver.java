@@ -7,8 +7,6 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
@@ -22,8 +20,7 @@ import sh.evermind.events.WatchRequest;
 
 /**
  * The driver for the conformance suite: tests/conformance/README.md defines the protocol. Each
- * command runs in its own thread, and uses only the public API. The class is in the client's
- * package for {@link #startTogether}.
+ * command runs in its own thread, and uses only the public API.
  */
 public final class Driver {
   private final Map<String, Thread> threads = new ConcurrentHashMap<>();
@@ -47,7 +44,7 @@ public final class Driver {
     for (String line = in.readLine(); line != null; line = in.readLine()) {
       Object parsed = JsonParser.any().from(line);
       if (parsed instanceof JsonArray commands) {
-        driver.startTogether(commands);
+        commands.forEach(command -> driver.start(new Command((JsonObject) command)));
       } else {
         JsonObject command = (JsonObject) parsed;
         Thread thread = driver.start(new Command(command));
@@ -57,22 +54,6 @@ public final class Driver {
         }
       }
     }
-  }
-
-  /** Starts commands in one turn of the client's loop, which is held until each one is waiting. */
-  private void startTogether(JsonArray commands) throws InterruptedException {
-    CompletableFuture<Void> started = new CompletableFuture<>();
-    evermind.core.loop.execute(started::join);
-    List<Thread> starting = new ArrayList<>();
-    for (Object command : commands) {
-      starting.add(start(new Command((JsonObject) command)));
-    }
-    for (Thread thread : starting) {
-      while (thread.isAlive() && thread.getState() != Thread.State.WAITING) {
-        Thread.sleep(1);
-      }
-    }
-    started.complete(null);
   }
 
   private Thread start(Command command) {
@@ -94,9 +75,9 @@ public final class Driver {
     String of = command.text("of");
     switch (command.text("op")) {
       case "connect" -> {
-        builder = Evermind.builder().endpoints(command.texts("endpoints"));
-        evermind = builder.apiKey(command.text("apiKey")).build();
-        return Map.of("batches", true);
+        builder = command.options();
+        evermind = builder.build();
+        return Map.of("batches", "whenFull", "refusesReentry", true);
       }
       case "acquire" -> {
         return Command.describe(evermind.acquire(command.terms()));
@@ -144,17 +125,17 @@ public final class Driver {
     if (command.text("inside") != null) {
       // The outer routine acquires the lock and hands it over, because it may end first.
       CompletableFuture<HeldLock> inner = new CompletableFuture<>();
-      holders
-          .get(command.text("inside"))
-          .inbox()
-          .add(
-              () -> {
-                try {
-                  inner.complete(locker.lock(command.terms()));
-                } catch (InterruptedException | RuntimeException e) {
-                  inner.completeExceptionally(e);
-                }
-              });
+      Runnable acquire =
+          () -> {
+            try {
+              inner.complete(locker.lock(command.terms()));
+            } catch (InterruptedException | RuntimeException e) {
+              inner.completeExceptionally(e);
+            }
+          };
+      Runnable task =
+          command.fields().getBoolean("spawned") ? () -> new Thread(acquire).start() : acquire;
+      holders.get(command.text("inside")).inbox().add(task);
       guard(command, inner.get());
       return;
     }

@@ -7,24 +7,22 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLContext;
 import sh.evermind.errors.EvermindException;
-import sh.evermind.errors.LockLostException;
-import sh.evermind.errors.LockNotAcquiredException;
-import sh.evermind.errors.LockNotFoundException;
-import sh.evermind.errors.NotOwnerException;
 import sh.evermind.errors.OutcomeUnknownException;
 import sh.evermind.events.LeaderObserver;
 import sh.evermind.events.LockWatcher;
+import sh.evermind.events.Telemetry;
 import sh.evermind.events.WatchRequest;
 import sh.evermind.internal.Arguments;
-import sh.evermind.internal.Settings;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Moment;
+import sh.evermind.internal.http.Reloadable;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Transport;
 import sh.evermind.internal.lease.Acquisition;
+import sh.evermind.internal.lease.Acquisition.Kind;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.lease.KeptSession;
 import sh.evermind.internal.lease.Outages;
@@ -39,18 +37,18 @@ import sh.evermind.internal.lease.Outages;
  * }
  * }</pre>
  *
- * <p>A call moves to the next node if one fails or is silent, and is retried for about 30 s before
- * it throws an {@link EvermindException}. Each operation takes effect at most once. Concurrent
- * calls share requests.
+ * <p>A call moves to the next node if one fails or is silent. At most 3 s after its wait ({@link
+ * Builder#timeout}) it throws an {@link EvermindException}. Each operation takes effect at most
+ * once. Concurrent calls share requests.
  */
-public final class Evermind extends Locker implements AutoCloseable {
+public final class Evermind extends Locker implements LockClient {
   private Evermind(Core core) {
     super(core, null);
   }
 
   /**
-   * Creates a client from the variables {@code EVERMIND_API_KEY}, {@code EVERMIND_BASE_URL} and
-   * {@code EVERMIND_CA_FILE}. It connects with the first call.
+   * Creates a client from the variables {@code EVERMIND_API_KEY} or {@code EVERMIND_API_KEY_FILE},
+   * {@code EVERMIND_BASE_URL} and {@code EVERMIND_CA_FILE}. It connects with the first call.
    *
    * @throws IllegalArgumentException if the API key is missing, or a variable is invalid
    */
@@ -63,125 +61,83 @@ public final class Evermind extends Locker implements AutoCloseable {
     return new Builder();
   }
 
-  /**
-   * Opens a session, which the client keeps alive until it is closed.
-   *
-   * @param ttl the time for which the locks of a crashed client stay held: 1 s to 24 h
-   */
+  @Override
   public Session openSession(Duration ttl) throws InterruptedException {
-    long ttlMs = Arguments.millis("ttl", ttl, 1_000, Arguments.DAY_MS);
-    KeptSession kept = new KeptSession(core);
-    core.await(done -> kept.open(ttlMs, done)).orThrow();
+    KeptSession kept = new KeptSession(core, Arguments.upToADay("ttl", ttl, 1_000));
+    kept.open();
     return new Session(core, kept);
   }
 
-  /**
-   * Waits until this candidate leads an election, through outages of any length. The term lasts
-   * until the lock is lost or closed. An interrupt withdraws the candidate.
-   *
-   * @param request its key names the election, its owner is the value that observers see, and its
-   *     wait is ignored
-   * @throws LockNotAcquiredException if an operator evicted the candidate
-   */
+  @Override
   public HeldLock campaign(LockRequest request) throws InterruptedException {
-    return Outages.outlast(() -> lock(request.withUnlimitedWait()));
+    LockRequest unlimited = request.withUnlimitedWait();
+    return Outages.outlast(
+        () -> prepareBlocking(unlimited, DEFAULT_WAIT, Kind.CANDIDATE).await(HeldLock::new));
   }
 
-  /** Starts observing an election. It waits for the cluster through outages of any length. */
+  @Override
   public LeaderObserver observeLeader(String key) throws InterruptedException {
     return new Leaders(watch(WatchRequest.key(key).withSnapshot()));
   }
 
-  /**
-   * Starts watching locks. No change after the return is missed without a {@code lagged} event. It
-   * waits for the cluster through outages of any length.
-   */
+  @Override
   public LockWatcher watch(WatchRequest request) throws InterruptedException {
     return new Feed(core, request);
   }
 
-  /**
-   * Acquires a lock for one lease, which is not renewed. Prefer {@link #lock(LockRequest)}. Check
-   * {@link Grant#remaining}: after a slow response it may already be zero.
-   *
-   * <p>After an interrupt or a failure the client releases a possible grant in the background,
-   * unless the request has a uuid, which may have held the lock before.
-   *
-   * @throws LockNotAcquiredException if the lock is still held after the wait (default: 5 s)
-   */
+  @Override
   public Grant acquire(LockRequest request) throws InterruptedException {
-    double waitMs = Objects.requireNonNullElse(request.waitMs, DEFAULT_WAIT_MS);
-    List<String> keys = request.keys(core.prefix);
-    var acquisition =
-        new Acquisition(core, null, keys, request.fields, waitMs, request.uuid, false);
-    Reply reply = core.await(acquisition::start);
-    reply.orThrow();
-    return new Grant(acquisition, reply);
+    return new Acquisition(core, null, request.terms(DEFAULT_WAIT), Kind.PLAIN).await(Grant::new);
   }
 
-  /**
-   * Adds time to the lease of a grant. The remaining lease may not exceed 24 h.
-   *
-   * @param key any key of the grant, without the client's prefix
-   * @return the time for which the lease is now certain to last
-   * @throws LockNotFoundException if the lock is free
-   * @throws NotOwnerException if the uuid does not hold the lock
-   * @throws LockLostException if the grant was force-released, or ended during the call
-   * @throws OutcomeUnknownException if the lease may or may not have been extended
-   */
+  @Override
+  public CompletableFuture<Grant> acquireAsync(LockRequest request) {
+    return new Acquisition(core, null, request.terms(DEFAULT_WAIT), Kind.PLAIN).submit(Grant::new);
+  }
+
+  @Override
   public Duration extend(String key, String uuid, Duration by) throws InterruptedException {
-    JsonObject body = new JsonObject();
-    body.put("key", Arguments.key(core.prefix, key));
-    body.put("uuid", Arguments.token("uuid", uuid, 128));
-    body.put("extendBy", Arguments.millis("by", by, 1, Arguments.DAY_MS));
-    Reply reply = core.call(Call.post(Call.EXTEND, body)).requireNumbers("expiresIn");
-    reply.orThrow();
-    return Moment.duration(reply.deadline().leftMs());
+    return PlainCall.extend(core, key, uuid, by).await();
   }
 
-  /**
-   * Releases a grant, or cancels the wait of the uuid.
-   *
-   * @param key any key of the grant, without the client's prefix
-   * @throws LockNotFoundException if the lock is free
-   * @throws NotOwnerException if another uuid holds the lock
-   * @throws LockLostException if the grant was force-released
-   */
+  @Override
+  public CompletableFuture<Duration> extendAsync(String key, String uuid, Duration by) {
+    return PlainCall.extend(core, key, uuid, by).submit();
+  }
+
+  @Override
   public void release(String key, String uuid) throws InterruptedException {
     release(key, uuid, Duration.ZERO);
   }
 
-  /**
-   * Like {@link #release(String, String)}, but no client can acquire the lock for the time {@code
-   * after}: 0 to 24 h, and at most the remaining lease. The call does not wait for that.
-   */
+  @Override
   public void release(String key, String uuid, Duration after) throws InterruptedException {
-    JsonObject body =
-        Acquisition.releaseBody(
-            Arguments.key(core.prefix, key),
-            Arguments.token("uuid", uuid, 128),
-            Arguments.millis("after", after, 0, Arguments.DAY_MS));
-    Reply reply = core.call(Call.post(Call.RELEASE, body));
-    if (reply.failure() != Failure.ALREADY_RELEASED) {
-      reply.orThrow();
-    }
+    PlainCall.release(core, key, uuid, after).await();
   }
 
-  /** Returns the current holder of a lock, or empty if it is free. The read is linearizable. */
+  @Override
+  public boolean release(Grant grant, Duration after) {
+    Arguments.require(
+        grant.acquisition.core == core,
+        "the grant is from another client; hint: use release(key, uuid)");
+    return grant.release(after);
+  }
+
+  @Override
+  public CompletableFuture<Void> releaseAsync(String key, String uuid) {
+    return PlainCall.release(core, key, uuid, Duration.ZERO).submit();
+  }
+
+  @Override
   public Optional<LockInfo> get(String key) throws InterruptedException {
-    Reply reply = core.call(Call.get("/v1/locks", Map.of("key", Arguments.key(core.prefix, key))));
-    return reply.failedWith("lock_not_found")
-        ? Optional.empty()
-        : Optional.of(LockInfo.of(reply.requireNumbers("fencingToken").orThrow()));
+    return PlainCall.get(core, key).await();
   }
 
-  /**
-   * Closes the client, and stops its threads. Calls in progress and later calls fail with the code
-   * {@code client_closed}, and all locks and sessions signal their loss.
-   *
-   * <p>Locks that the calling thread acquired are released. Other threads may still be working, so
-   * they get 2 s to close their locks, which otherwise expire. Releases may take 2 s more.
-   */
+  @Override
+  public CompletableFuture<Optional<LockInfo>> getAsync(String key) {
+    return PlainCall.get(core, key).submit();
+  }
+
   @Override
   public void close() {
     core.close();
@@ -209,25 +165,62 @@ public final class Evermind extends Locker implements AutoCloseable {
 
     /** Sets the API key. The default is {@code EVERMIND_API_KEY}. */
     public Builder apiKey(String apiKey) {
-      settings.apiKey = Arguments.token("apiKey", apiKey, 1_024);
+      settings.apiKey = Reloadable.of(Arguments.token("apiKey", apiKey, 1_024));
       return this;
     }
 
     /**
-     * Trusts only the certificates in this PEM file. The default is {@code EVERMIND_CA_FILE}, or
-     * else the JVM's trust store.
+     * Reads the API key from a file, and again when that changes. The default is {@code
+     * EVERMIND_API_KEY_FILE}, unless {@code EVERMIND_API_KEY} is set.
+     */
+    public Builder apiKeyFile(Path file) {
+      settings.apiKey = Settings.apiKeyFile(file);
+      return this;
+    }
+
+    /**
+     * Sets the time that a call may take beyond its wait for the lock, including DNS, TLS and
+     * retries: 1 ms to 24 h. The default is 3 s. It does not limit renewals.
+     */
+    public Builder timeout(Duration timeout) {
+      settings.timeout = Arguments.upToADay("timeout", timeout, 1);
+      return this;
+    }
+
+    /**
+     * Sets whether an acquire within {@code withLock} fails at once if it would wait for that lock.
+     * The default is true.
+     */
+    public Builder reentryCheck(boolean isEnabled) {
+      settings.checksReentry = isEnabled;
+      return this;
+    }
+
+    /** Sets the hook for metrics and traces. By default there is none. */
+    public Builder telemetry(Telemetry telemetry) {
+      settings.telemetry = Objects.requireNonNull(telemetry, "telemetry");
+      return this;
+    }
+
+    /**
+     * Trusts only the certificates in this PEM file, which is read again when it changes. The
+     * default is {@code EVERMIND_CA_FILE}, or else the JVM's trust store.
      */
     public Builder caFile(Path file) {
-      return sslContext(Settings.trusting(file));
+      settings.tls = Settings.caFile(file);
+      return this;
     }
 
     /** Sets the TLS context, for example with a client certificate. It replaces a CA file. */
     public Builder sslContext(SSLContext context) {
-      settings.tls = Objects.requireNonNull(context, "context");
+      settings.tls = Reloadable.of(Objects.requireNonNull(context, "context"));
       return this;
     }
 
-    /** Sets a text that is prepended to every key, such as {@code billing:}. */
+    /**
+     * Sets a text that is prepended to every key, such as {@code billing:}. Keys in results and
+     * events do not have it.
+     */
     public Builder prefix(String prefix) {
       settings.prefix = prefix.isEmpty() ? "" : Arguments.text("prefix", prefix, 511);
       return this;
@@ -247,7 +240,7 @@ public final class Evermind extends Locker implements AutoCloseable {
     public Evermind build() {
       String owner = settings.resolveOwner();
       Transport transport = settings.connect(settings.resolveApiKey());
-      return new Evermind(new Core(transport, settings.prefix, owner));
+      return new Evermind(new Core(transport, settings.prefix, owner, settings.checksReentry));
     }
 
     /**
@@ -259,7 +252,7 @@ public final class Evermind extends Locker implements AutoCloseable {
      */
     public String createApiKey(String licenceKey) throws InterruptedException {
       var body = Map.of("licenceKey", Arguments.token("licenceKey", licenceKey, 1_024));
-      Core core = new Core(settings.connect(null), "", null);
+      Core core = new Core(settings.connect(Reloadable.of(null)), "", null, false);
       try {
         Reply reply = core.call(Call.post("/api-key", new JsonObject(body)).once());
         if (reply.body().get("apiKey") instanceof String apiKey) {

@@ -11,20 +11,22 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
+import sh.evermind.internal.Arguments;
 import sh.evermind.internal.lease.Core;
 
 /**
  * A distributed lock as a {@link Lock}, which belongs to a thread and is reentrant.
  *
- * <p>The object has no state. All objects of one client with the same keys share the hold count of
- * a thread, and nothing is stored for a lock that is not held. The first acquisition decides the
- * options, and a re-entry sends no request. If a thread exits without unlocking, the client
- * releases its lock after about 1 s.
+ * <p>The object has no state. All objects of one client with the same keys and mode share the hold
+ * count of a thread, and nothing is stored for a lock that is not held. The first acquisition
+ * decides the options, and a re-entry sends no request. If a thread exits without unlocking, the
+ * client releases its lock after about 1 s.
  *
  * <p>Acquiring can throw an {@link EvermindException}. A re-entry throws {@link LockLostException}
  * if the lock was lost, and {@link IllegalStateException} if it would upgrade a shared lock or a
- * permit, or if it has some but not exactly the keys of a lock of this thread. Use {@link
- * #heldLock} for the fencing token and the signal of a loss.
+ * permit, if it mixes a permit with a lock, or if it has some but not exactly the keys of a lock of
+ * this thread. Use {@link #heldLock} for the fencing token and the signal of a loss. See {@link
+ * EvermindReadWriteLock} for downgrades.
  */
 public final class EvermindLock implements Lock {
   private static final ThreadLocal<Map<Name, Entry>> HELD = new ThreadLocal<>();
@@ -35,12 +37,20 @@ public final class EvermindLock implements Lock {
 
   private record Name(Core core, Set<String> keys) {}
 
-  private record Entry(HeldLock lock, LockRequest request, int count) {}
+  /** A grant of a thread, with its hold counts in shared mode and in the other modes. */
+  private record Entry(HeldLock lock, LockRequest request, int shared, int other) {
+    Entry plus(boolean isShared, int change) {
+      return isShared
+          ? new Entry(lock, request, Math.addExact(shared, change), other)
+          : new Entry(lock, request, shared, Math.addExact(other, change));
+    }
+  }
 
   EvermindLock(Locker locker, LockRequest request) {
     this.locker = locker;
     this.request = request;
-    name = new Name(locker.core, Set.copyOf(request.keys(locker.core.prefix)));
+    request.keys.forEach(key -> Arguments.key(locker.core.prefix, key));
+    name = new Name(locker.core, Set.copyOf(request.keys));
   }
 
   /** Waits for the lock without a time limit. An interrupt does not end the wait. */
@@ -67,7 +77,7 @@ public final class EvermindLock implements Lock {
         || enterIfPresent(locker.tryLockUninterruptibly(request.withWait(Duration.ZERO)));
   }
 
-  /** Waits for the lock for at most this time. Retries during an outage can add about 30 s. */
+  /** Waits for the lock for at most this time. An outage adds at most the client's timeout. */
   @Override
   public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
     throwIfInterrupted();
@@ -76,19 +86,24 @@ public final class EvermindLock implements Lock {
   }
 
   /**
-   * Decrements the hold count, and releases the lock within 2 s when it reaches zero.
+   * Decrements the hold count, and releases the lock within the client's timeout when it reaches
+   * zero. If the thread still holds the shared form of an exclusive lock, the grant is downgraded
+   * instead. A failed downgrade is logged, and may leave the lock exclusive.
    *
    * @throws IllegalMonitorStateException if this thread has not acquired the lock
    * @throws LockLostException from the last unlock, if the lock was lost. The count is zero then.
    */
   @Override
   public void unlock() {
-    Entry entry = entry();
-    if (entry == null) {
+    if (getHoldCount() == 0) {
       throw new IllegalMonitorStateException("this thread does not hold the lock " + name.keys());
     }
-    if (entry.count() > 1) {
-      HELD.get().put(name, new Entry(entry.lock(), entry.request(), entry.count() - 1));
+    Entry entry = entry().plus(request.isShared(), -1);
+    if (entry.shared() > 0 || entry.other() > 0) {
+      HELD.get().put(name, entry);
+      if (!request.isShared() && entry.other() == 0) {
+        entry.lock().downgrade();
+      }
       return;
     }
     HELD.get().remove(name);
@@ -106,13 +121,16 @@ public final class EvermindLock implements Lock {
 
   /** Returns the lock that this thread has acquired and not yet unlocked, even if it was lost. */
   public Optional<HeldLock> heldLock() {
-    return Optional.ofNullable(entry()).map(Entry::lock);
+    return getHoldCount() == 0 ? Optional.empty() : Optional.of(entry().lock());
   }
 
   /** Returns the number of acquisitions by this thread that it has not yet unlocked. */
   public int getHoldCount() {
     Entry entry = entry();
-    return entry == null ? 0 : entry.count();
+    if (entry == null) {
+      return 0;
+    }
+    return request.isShared() ? entry.shared() : entry.other();
   }
 
   @Override
@@ -131,13 +149,20 @@ public final class EvermindLock implements Lock {
       return false;
     }
     LockRequest first = entry.request();
-    if ((first.isShared() && !request.isShared())
+    if ((entry.other() == 0 && !request.isShared())
         || (first.limit() > 0 && (request.limit() == 0 || request.permits() > first.permits()))) {
       throw new IllegalStateException(
           "cannot upgrade the lock " + name.keys() + "; hint: unlock it first");
     }
+    if ((first.limit() == 0 && request.limit() > 0)
+        || (first.hasLockDelay() && request.isShared())) {
+      throw new IllegalStateException(
+          "cannot downgrade the lock "
+              + name.keys()
+              + " to a permit, or with a lock delay; hint: unlock it first");
+    }
     entry.lock().ensureHeld();
-    HELD.get().put(name, new Entry(entry.lock(), first, Math.incrementExact(entry.count())));
+    HELD.get().put(name, entry.plus(request.isShared(), 1));
     return true;
   }
 
@@ -155,8 +180,8 @@ public final class EvermindLock implements Lock {
     if (HELD.get() == null) {
       HELD.set(new HashMap<>());
     }
-    HELD.get().put(name, new Entry(lock, request, 1));
-    lock.endWithAcquirer();
+    HELD.get().put(name, new Entry(lock, request, 0, 0).plus(request.isShared(), 1));
+    lock.hold.endWithAcquirer();
   }
 
   private boolean enterIfPresent(Optional<HeldLock> lock) {

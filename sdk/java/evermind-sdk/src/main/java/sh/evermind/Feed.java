@@ -2,6 +2,7 @@ package sh.evermind;
 
 import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -18,13 +19,17 @@ import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.lease.Outages;
+import sh.evermind.internal.runtime.Moment;
 
 /** Reads events by long polling, which also works through proxies that buffer responses. */
 final class Feed implements LockWatcher {
   /** Only a response shows that a node is alive: two silent polls fit into the default lease. */
-  private static final int POLL_MS = 3_000;
+  private static final Duration POLL = Duration.ofSeconds(3);
 
-  private static final int POLL_LATE_MS = 1_500;
+  private static final Duration POLL_MAX = POLL.plusMillis(1_500);
+
+  /** A watcher has no time limit. It logs a warning after each such period of failures. */
+  private static final Duration WARN_AFTER = Duration.ofSeconds(30);
 
   private final Core core;
   private final WatchRequest request;
@@ -47,14 +52,14 @@ final class Feed implements LockWatcher {
   @Override
   public LockEvent next() throws InterruptedException {
     while (unread.isEmpty()) {
-      var query = Map.of("after", cursor, "wait", String.valueOf(POLL_MS));
+      var query = Map.of("after", cursor, "wait", String.valueOf(POLL.toMillis()));
       JsonObject page = read("/v1/events", query, "cursor_gone");
       if (page == null) {
         restart();
       } else {
         List<JsonObject> events = objects(page, "events");
         cursor = cursorOf(page);
-        events.stream().map(Feed::event).filter(this::isNews).forEach(unread::add);
+        events.stream().map(this::event).filter(this::isNews).forEach(unread::add);
       }
     }
     return unread.remove();
@@ -92,12 +97,14 @@ final class Feed implements LockWatcher {
   }
 
   private void list(JsonObject lock) {
-    String key = lock.getString("key");
+    String key = lock.getString("key", "");
     for (JsonObject holder : lock.has("holders") ? objects(lock, "holders") : List.of(lock)) {
       holder.put("type", "held");
       holder.put("key", key);
       unread.add(event(holder));
-      listed.computeIfAbsent(key, any -> new ArrayList<>()).add(holder.getLong("fencingToken"));
+      listed
+          .computeIfAbsent(core.withoutPrefix(key), any -> new ArrayList<>())
+          .add(holder.getLong("fencingToken"));
     }
   }
 
@@ -121,10 +128,9 @@ final class Feed implements LockWatcher {
     }
     return Outages.outlast(
         () -> {
-          Call call = Call.get(path, query);
+          Call call = Call.get(path, query).until(Moment.after(WARN_AFTER));
           boolean isPoll = query.containsKey("after");
-          Reply reply =
-              core.call(isPoll ? call.longPoll(POLL_MS, POLL_LATE_MS) : call.hedgeAfter(1_000));
+          Reply reply = core.call(isPoll ? call.longPoll(POLL_MAX) : call);
           return reply.failedWith(absent) ? null : reply.orThrow();
         });
   }
@@ -144,10 +150,10 @@ final class Feed implements LockWatcher {
     throw Failure.NOT_UNDERSTOOD.toException();
   }
 
-  private static LockEvent event(JsonObject event) {
+  private LockEvent event(JsonObject event) {
     return new LockEvent(
         event.getString("type", ""),
-        Optional.ofNullable(event.getString("key")),
+        Optional.ofNullable(event.getString("key")).map(core::withoutPrefix),
         event.getLong("fencingToken"),
         Optional.ofNullable(event.getString("owner")),
         LockInfo.metadata(event),

@@ -2,40 +2,41 @@ package sh.evermind;
 
 import java.time.Duration;
 import java.util.List;
-import sh.evermind.internal.http.Moment;
+import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Acquisition;
+import sh.evermind.internal.lease.Core;
+import sh.evermind.internal.lease.Release;
+import sh.evermind.internal.runtime.Moment;
 
 /** A granted lock. Unless it is a {@link HeldLock}, it expires with its lease. Thread-safe. */
 public sealed class Grant permits HeldLock {
-  private final List<String> keys;
-  private final String uuid;
+  final Acquisition acquisition;
   private final long fencingToken;
   private final long fenceFrom;
   private final Moment deadline;
 
   Grant(Acquisition acquisition, Reply reply) {
-    keys = acquisition.keys;
-    uuid = acquisition.uuid;
-    fencingToken = reply.body().getLong("fencingToken");
+    this.acquisition = acquisition;
+    fencingToken = reply.orThrow().getLong("fencingToken");
     boolean isSemaphore = reply.body().getObject("config").getLong("limit") > 0;
     fenceFrom = reply.body().getLong("fenceFrom", isSemaphore ? 0 : fencingToken);
     deadline = reply.deadline();
   }
 
-  /** Returns the first key of the request, with the client's prefix. */
+  /** Returns the first key of the request, without the client's prefix. */
   public final String key() {
-    return keys.get(0);
+    return acquisition.keys.get(0);
   }
 
-  /** Returns all keys of the grant, with the client's prefix. */
+  /** Returns all keys of the grant, without the client's prefix. */
   public final List<String> keys() {
-    return keys;
+    return acquisition.keys;
   }
 
   /** Returns the holder's identifier. Keep it secret: it authorizes extending and releasing. */
   public final String uuid() {
-    return uuid;
+    return acquisition.uuid;
   }
 
   /**
@@ -61,11 +62,24 @@ public sealed class Grant permits HeldLock {
    * Evermind#extend}.
    */
   public Duration remaining() {
-    return Moment.duration(deadline.leftMs());
+    return deadline.certainAt(Moment.now());
+  }
+
+  boolean release(Duration after) {
+    Duration delay = Arguments.upToADay("after", after, 0);
+    Core core = acquisition.core;
+    String traceparent = core.reporter.traceparent();
+    Reply reply =
+        core.callers.awaitUninterruptibly(
+            done -> acquisition.release(delay, traceparent).await(done));
+    if (reply.failure() != null && reply.failure().endsGrant()) {
+      throw reply.failure().toException();
+    }
+    return Release.isConfirmed(reply);
   }
 
   @Override
   public final String toString() {
-    return getClass().getSimpleName() + keys + " with fencing token " + fencingToken;
+    return getClass().getSimpleName() + keys() + " with fencing token " + fencingToken;
   }
 }

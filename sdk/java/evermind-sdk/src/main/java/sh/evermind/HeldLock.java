@@ -2,30 +2,36 @@ package sh.evermind;
 
 import java.time.Duration;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Acquisition;
+import sh.evermind.internal.lease.Callers;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.lease.Hold;
+import sh.evermind.internal.lease.Release;
 
 /**
  * A lock that the client renews until it is closed. Any thread may use and close it.
  *
  * <p>The lock is lost if it cannot be renewed before its deadline, if it is force-released, if it
  * reaches its {@code maxHold}, or if its session or client is closed. A loss is final.
+ *
+ * <p>If it is garbage-collected before it is closed, the client logs a warning and keeps renewing,
+ * because the work may still be running.
  */
 public final class HeldLock extends Grant implements AutoCloseable {
   private final Core core;
-  private final Hold hold;
+  final Hold hold;
 
-  HeldLock(Core core, Acquisition acquisition, Reply reply) {
+  HeldLock(Acquisition acquisition, Reply reply) {
     super(acquisition, reply);
-    this.core = core;
+    core = acquisition.core;
     hold = acquisition.hold();
+    hold.trackHandle(this);
   }
 
   /**
@@ -35,12 +41,12 @@ public final class HeldLock extends Grant implements AutoCloseable {
    */
   @Override
   public Duration remaining() {
-    return Moment.duration(hold.remainingMs());
+    return hold.remaining();
   }
 
   /** Returns true if {@link #remaining} is positive. It reads the clocks, and sends no request. */
   public boolean isHeld() {
-    return hold.remainingMs() > 0;
+    return !remaining().isZero();
   }
 
   /**
@@ -56,23 +62,26 @@ public final class HeldLock extends Grant implements AutoCloseable {
   }
 
   /**
-   * Adds a callback that runs once if the lock is lost, in a thread of the client. An expiry is
-   * signalled within 200 ms and without the network, unless the process is paused. If the lock is
-   * already lost, the callback runs at once in the calling thread. Its exceptions are logged.
+   * Adds a callback that runs once if the lock is lost, in one of 16 threads of the client. An
+   * expiry is signalled within 200 ms and without the network, unless the process is paused. If the
+   * lock is already lost, the callback runs at once in the calling thread. Its exceptions are
+   * logged.
    */
   public void onLost(Consumer<? super LockLostException> callback) {
     hold.loss.listen(Objects.requireNonNull(callback, "callback"));
   }
 
   /**
-   * Releases the lock within 2 s, even if the thread is interrupted. Later calls send no request.
+   * Releases the lock within the client's timeout, even if the thread is interrupted. Later calls
+   * send no request.
    *
-   * @return true if a node confirmed the release. Otherwise the lease expires by itself, and the
-   *     release of a session's lock is repeated in the background.
+   * @return true if a node confirmed the release. Otherwise it is repeated in the background, until
+   *     it is confirmed or the lease or session has ended.
    * @throws LockLostException if the lock was lost before the release
    */
   public boolean release() {
-    return release(Duration.ZERO);
+    hold.finish(Duration.ZERO);
+    return isConfirmed(core.callers.awaitUninterruptibly(releaseTask()));
   }
 
   /**
@@ -81,15 +90,20 @@ public final class HeldLock extends Grant implements AutoCloseable {
    *
    * @param after 0 to 24 h. It ends early with the remaining lease, or with the session.
    */
+  @Override
   public boolean release(Duration after) {
-    long afterMs = Arguments.millis("after", after, 0, Arguments.DAY_MS);
-    Failure failure = core.awaitUninterruptibly(done -> hold.release(afterMs, done)).failure();
-    throwIfLost();
-    return failure == null || failure == Failure.ALREADY_RELEASED;
+    hold.finish(Arguments.upToADay("after", after, 0));
+    return release();
+  }
+
+  /** Like {@link #release()}, without blocking. Cancelling the future does not stop the release. */
+  public CompletableFuture<Boolean> releaseAsync() {
+    hold.finish(Duration.ZERO);
+    return core.callers.submit(releaseTask(), this::isConfirmed);
   }
 
   /**
-   * Releases the lock within 2 s, even if the thread is interrupted.
+   * Releases the lock within the client's timeout, even if the thread is interrupted.
    *
    * @throws LockLostException if the lock was lost, so that the work may have overlapped with
    *     another holder
@@ -99,12 +113,24 @@ public final class HeldLock extends Grant implements AutoCloseable {
     release();
   }
 
-  /** Releases the lock if the thread that acquired it exits. */
-  void endWithAcquirer() {
-    core.loop.execute(hold::endWithAcquirer);
+  /** Makes an exclusive lock shared, unless it is lost or released. */
+  void downgrade() {
+    if (isHeld()) {
+      core.callers.awaitUninterruptibly(hold::downgrade);
+    }
   }
 
-  private void throwIfLost() {
+  private Callers.Task releaseTask() {
+    String traceparent = core.reporter.traceparent();
+    return done -> hold.release(traceparent, done);
+  }
+
+  private boolean isConfirmed(Reply release) {
+    throwIfLost();
+    return Release.isConfirmed(release);
+  }
+
+  void throwIfLost() {
     Failure loss = hold.loss.failure();
     if (loss != null) {
       throw loss.toException();

@@ -17,6 +17,9 @@ final class Leaders implements LeaderObserver {
   /** True if a holder was seen since the latest snapshot began. */
   private boolean isListed;
 
+  /** True from a gap to the next holder, whose token is lower if the cluster was restored. */
+  private boolean isAfterGap;
+
   Leaders(LockWatcher events) {
     this.events = events;
   }
@@ -30,13 +33,18 @@ final class Leaders implements LeaderObserver {
       switch (event.type()) {
         case "held", "granted" -> {
           isListed |= !event.released();
-          if (!event.released() && token > newestToken) {
+          boolean isNew = isAfterGap ? token != newestToken || isVacant : token > newestToken;
+          isAfterGap &= event.released();
+          if (!event.released() && isNew) {
             newestToken = token;
             isVacant = false;
             return Optional.of(new Leader(token, event.owner(), event.metadata()));
           }
         }
-        case "lagged" -> isListed = false;
+        case "lagged" -> {
+          isListed = false;
+          isAfterGap = true;
+        }
         case "progress" -> hasEnded = !isListed;
         case "released", "expired", "force_released" -> hasEnded = token == newestToken;
         default -> {}

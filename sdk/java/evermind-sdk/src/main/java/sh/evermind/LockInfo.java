@@ -10,7 +10,7 @@ import java.util.Optional;
  * A held lock, as other clients see it. For a shared lock or a semaphore it shows the oldest
  * holder.
  *
- * @param key the key, with the client's prefix
+ * @param key the key, without the client's prefix
  * @param fencingToken the holder's fencing token
  * @param expiresIn the remaining lease at the time of the read
  * @param owner the holder's label, if it has one
@@ -26,9 +26,9 @@ public record LockInfo(
     Map<String, Object> metadata,
     int waiting,
     boolean released) {
-  static LockInfo of(JsonObject lock) {
+  static LockInfo of(String key, JsonObject lock) {
     return new LockInfo(
-        lock.getString("key"),
+        key,
         lock.getLong("fencingToken"),
         Duration.ofMillis(lock.getLong("expiresIn")),
         Optional.ofNullable(lock.getString("owner")),

@@ -1,5 +1,8 @@
 package sh.evermind;
 
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.min;
+
 import com.grack.nanojson.JsonParser;
 import com.grack.nanojson.JsonParserException;
 import com.grack.nanojson.JsonWriter;
@@ -13,6 +16,8 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import sh.evermind.internal.Arguments;
+import sh.evermind.internal.lease.Acquisition;
+import sh.evermind.internal.runtime.Durations;
 
 /**
  * The keys of a lock and the options for acquiring it. Immutable: each method returns a new
@@ -23,20 +28,20 @@ import sh.evermind.internal.Arguments;
  * }</pre>
  */
 public final class LockRequest {
-  private final List<String> keys;
+  final List<String> keys;
 
   /** The fields of the API's request. */
   final Map<String, Object> fields;
 
-  /** The wait in ms, or null for the default of the method. */
-  final Double waitMs;
+  /** The wait, or null for the default of the method. */
+  final Duration wait;
 
   final String uuid;
 
-  private LockRequest(List<String> keys, Map<String, Object> fields, Double waitMs, String uuid) {
+  private LockRequest(List<String> keys, Map<String, Object> fields, Duration wait, String uuid) {
     this.keys = keys;
     this.fields = fields;
-    this.waitMs = waitMs;
+    this.wait = wait;
     this.uuid = uuid;
   }
 
@@ -65,16 +70,16 @@ public final class LockRequest {
 
   /**
    * Sets the longest wait for a held lock. Zero does not wait. The default is 5 s, and zero for
-   * {@code tryLock}. Retries during an outage can add about 30 s.
+   * {@code tryLock}. The call ends at most the client's timeout later, also in an outage.
    */
   public LockRequest withWait(Duration wait) {
-    double ms = Arguments.millis("wait", wait, 0, Long.MAX_VALUE);
-    return new LockRequest(keys, fields, ms, uuid);
+    long ms = Arguments.millis("wait", wait, 0, Long.MAX_VALUE);
+    return new LockRequest(keys, fields, min(Duration.ofMillis(ms), Durations.FOREVER), uuid);
   }
 
-  /** Waits until the lock is granted. The call still fails after an outage of 30 s. */
+  /** Waits until the lock is granted, through outages of any length. */
   public LockRequest withUnlimitedWait() {
-    return new LockRequest(keys, fields, Double.POSITIVE_INFINITY, uuid);
+    return new LockRequest(keys, fields, Durations.FOREVER, uuid);
   }
 
   /** Requests a read lock, which other shared holders can hold at the same time. */
@@ -148,7 +153,7 @@ public final class LockRequest {
    * adds a unique suffix, and so allows only 91 characters.
    */
   public LockRequest withUuid(String uuid) {
-    return new LockRequest(keys, fields, waitMs, Arguments.token("uuid", uuid, 128));
+    return new LockRequest(keys, fields, wait, Arguments.token("uuid", uuid, 128));
   }
 
   @Override
@@ -156,9 +161,12 @@ public final class LockRequest {
     return "LockRequest" + keys;
   }
 
-  /** Returns the keys with a client's prefix. */
-  List<String> keys(String prefix) {
-    return prefix.isEmpty() ? keys : keys.stream().map(key -> Arguments.key(prefix, key)).toList();
+  Acquisition.Terms terms(Duration defaultWait) {
+    return new Acquisition.Terms(keys, fields, wait == null ? defaultWait : wait, uuid);
+  }
+
+  boolean hasLockDelay() {
+    return (long) fields.getOrDefault("lockDelay", 0L) > 0;
   }
 
   boolean isShared() {
@@ -177,7 +185,7 @@ public final class LockRequest {
   private LockRequest with(String name, Object value) {
     Map<String, Object> copy = new HashMap<>(fields);
     copy.put(name, value);
-    return new LockRequest(keys, copy, waitMs, uuid);
+    return new LockRequest(keys, copy, wait, uuid);
   }
 
   private void requireOneExclusiveKey(String kind, String conflict) {

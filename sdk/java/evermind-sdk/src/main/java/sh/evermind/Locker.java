@@ -1,26 +1,19 @@
 package sh.evermind;
 
-import java.util.List;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
-import sh.evermind.errors.EvermindException;
-import sh.evermind.errors.LockLostException;
-import sh.evermind.errors.LockNotAcquiredException;
+import java.util.concurrent.CompletableFuture;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.lease.Acquisition;
+import sh.evermind.internal.lease.Acquisition.Kind;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.lease.KeptSession;
 
-/**
- * Acquires locks that stay held until they are closed: by their own lease ({@link Evermind}), or by
- * a {@link Session}. Thread-safe.
- *
- * <p>An interrupt cancels a wait, and the client releases a late grant in the background. Failures
- * throw an {@link EvermindException}. Only {@link #reentrantLock} is reentrant.
- */
-public abstract sealed class Locker permits Evermind, Session {
-  static final double DEFAULT_WAIT_MS = 5_000;
+/** The {@link LockSource} that {@link Evermind} and {@link Session} have in common. Thread-safe. */
+public abstract sealed class Locker implements LockSource permits Evermind, Session {
+  static final Duration DEFAULT_WAIT = Duration.ofSeconds(5);
 
   final Core core;
 
@@ -44,52 +37,33 @@ public abstract sealed class Locker permits Evermind, Session {
     this.session = session;
   }
 
-  /**
-   * Acquires an exclusive lock, and waits for up to 5 s if it is held.
-   *
-   * @throws LockNotAcquiredException if the lock is still held after the wait
-   */
+  @Override
   public final HeldLock lock(String key) throws InterruptedException {
     return lock(LockRequest.of(key));
   }
 
-  /**
-   * Acquires a lock, and waits for the request's wait (default: 5 s) if it is held.
-   *
-   * @throws LockNotAcquiredException if the lock is still held after the wait
-   */
+  @Override
   public final HeldLock lock(LockRequest request) throws InterruptedException {
-    Acquisition acquisition = prepare(request, DEFAULT_WAIT_MS);
-    return held(acquisition, core.await(acquisition::startAndKeep));
+    return prepareBlocking(request, DEFAULT_WAIT, Kind.RENEWED).await(HeldLock::new);
   }
 
-  /** Acquires an exclusive lock if it is free, or else returns empty without waiting. */
+  @Override
   public final Optional<HeldLock> tryLock(String key) throws InterruptedException {
     return tryLock(LockRequest.of(key));
   }
 
-  /** Acquires a lock, or returns empty if it is held after the request's wait (default: none). */
+  @Override
   public final Optional<HeldLock> tryLock(LockRequest request) throws InterruptedException {
-    Acquisition acquisition = prepare(request, 0);
-    return unlessRefused(acquisition, core.await(acquisition::startAndKeep));
+    return prepareBlocking(request, Duration.ZERO, Kind.RENEWED).await(Locker::unlessRefused);
   }
 
-  /** Like {@link #withLock(LockRequest, Routine)}, for an exclusive lock and a wait of 5 s. */
+  @Override
   public final <T, E extends Exception> T withLock(String key, Routine<T, E> routine)
       throws E, InterruptedException {
     return withLock(LockRequest.of(key), routine);
   }
 
-  /**
-   * Acquires a lock, runs the routine in this thread, and releases the lock. If the lock is lost,
-   * the thread is interrupted. An acquire within the routine that would wait for this lock throws
-   * {@link IllegalStateException} at once.
-   *
-   * @return the routine's result
-   * @throws E the routine's own exception, which takes precedence over a loss
-   * @throws LockNotAcquiredException if the lock is still held after the wait
-   * @throws LockLostException if the lock was lost, even if the routine returned
-   */
+  @Override
   public final <T, E extends Exception> T withLock(LockRequest request, Routine<T, E> routine)
       throws E, InterruptedException {
     Objects.requireNonNull(routine, "routine");
@@ -98,34 +72,58 @@ public abstract sealed class Locker permits Evermind, Session {
     }
   }
 
-  /** Returns a {@link java.util.concurrent.locks.Lock} for an exclusive lock. Sends no request. */
+  @Override
   public final EvermindLock reentrantLock(String key) {
     return reentrantLock(LockRequest.of(key));
   }
 
-  /**
-   * Returns a {@link java.util.concurrent.locks.Lock} for the request, whose wait is ignored. Sends
-   * no request.
-   */
+  @Override
   public final EvermindLock reentrantLock(LockRequest request) {
     return new EvermindLock(this, request);
   }
 
+  @Override
+  public final EvermindReadWriteLock readWriteLock(String key) {
+    return readWriteLock(LockRequest.of(key));
+  }
+
+  @Override
+  public final EvermindReadWriteLock readWriteLock(LockRequest request) {
+    return new EvermindReadWriteLock(this, request);
+  }
+
+  @Override
+  public final CompletableFuture<HeldLock> lockAsync(LockRequest request) {
+    return prepare(request, DEFAULT_WAIT, Kind.RENEWED).submit(HeldLock::new);
+  }
+
+  @Override
+  public final CompletableFuture<Optional<HeldLock>> tryLockAsync(LockRequest request) {
+    return prepare(request, Duration.ZERO, Kind.RENEWED).submit(Locker::unlessRefused);
+  }
+
   /** Acquires a lock within the request's wait, and preserves the interrupt status. */
   final HeldLock lockUninterruptibly(LockRequest request) {
-    Acquisition acquisition = prepare(request, DEFAULT_WAIT_MS);
-    return held(acquisition, core.awaitUninterruptibly(acquisition::startAndKeep));
+    return prepareBlocking(request, DEFAULT_WAIT, Kind.RENEWED).awaitUninterruptibly(HeldLock::new);
   }
 
   /**
    * Acquires a lock if it is free within the request's wait, and preserves the interrupt status.
    */
   final Optional<HeldLock> tryLockUninterruptibly(LockRequest request) {
-    Acquisition acquisition = prepare(request, 0);
-    return unlessRefused(acquisition, core.awaitUninterruptibly(acquisition::startAndKeep));
+    return prepareBlocking(request, Duration.ZERO, Kind.RENEWED)
+        .awaitUninterruptibly(Locker::unlessRefused);
   }
 
-  private Acquisition prepare(LockRequest request, double defaultWaitMs) {
+  /** Only a blocking call is certain to wait for a routine of its own thread. */
+  final Acquisition prepareBlocking(LockRequest request, Duration defaultWait, Kind kind) {
+    if (core.checksReentry) {
+      Scope.refuseDeadlock(core, request);
+    }
+    return prepare(request, defaultWait, kind);
+  }
+
+  private Acquisition prepare(LockRequest request, Duration defaultWait, Kind kind) {
     if (request.uuid != null) {
       Arguments.token("the uuid of a lock that renews itself", request.uuid, 91);
     }
@@ -133,22 +131,13 @@ public abstract sealed class Locker permits Evermind, Session {
       Arguments.require(
           !request.fields.containsKey("lease"),
           "the lock of a session has no lease; hint: use withMaxHold to limit it");
-      if (session.loss.failure() != null) {
-        throw session.loss.failure().toException();
-      }
     }
-    List<String> keys = request.keys(core.prefix);
-    Scope.refuseDeadlock(core, request, keys);
-    double waitMs = Objects.requireNonNullElse(request.waitMs, defaultWaitMs);
-    return new Acquisition(core, session, keys, request.fields, waitMs, request.uuid, true);
+    return new Acquisition(core, session, request.terms(defaultWait), kind);
   }
 
-  private Optional<HeldLock> unlessRefused(Acquisition acquisition, Reply reply) {
-    return reply.failedWith("lock_held") ? Optional.empty() : Optional.of(held(acquisition, reply));
-  }
-
-  private HeldLock held(Acquisition acquisition, Reply reply) {
-    reply.orThrow();
-    return new HeldLock(core, acquisition, reply);
+  private static Optional<HeldLock> unlessRefused(Acquisition acquisition, Reply reply) {
+    return reply.failedWith("lock_held")
+        ? Optional.empty()
+        : Optional.of(new HeldLock(acquisition, reply));
   }
 }

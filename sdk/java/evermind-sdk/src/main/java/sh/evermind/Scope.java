@@ -1,8 +1,6 @@
 package sh.evermind;
 
 import java.util.Collections;
-import java.util.List;
-import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.lease.Core;
 
 /** The run of a routine under a lock. The scopes of a thread form a stack. */
@@ -16,8 +14,8 @@ final class Scope {
   private final HeldLock lock;
   private boolean isOver;
 
-  /** The loss for which the thread was interrupted, or null. */
-  private LockLostException loss;
+  /** True if the thread was interrupted because the lock is lost. */
+  private boolean isLost;
 
   Scope(Core core, LockRequest request, HeldLock lock) {
     this.core = core;
@@ -26,11 +24,11 @@ final class Scope {
   }
 
   /** Throws if the request cannot be granted before a routine of this thread has returned. */
-  static void refuseDeadlock(Core core, LockRequest asked, List<String> keys) {
+  static void refuseDeadlock(Core core, LockRequest asked) {
     int permits = asked.permits();
     for (Scope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
       HeldLock lock = scope.lock;
-      if (scope.core != core || !lock.isHeld() || Collections.disjoint(lock.keys(), keys)) {
+      if (scope.core != core || !lock.isHeld() || Collections.disjoint(lock.keys(), asked.keys)) {
         continue;
       }
       permits += scope.request.permits();
@@ -47,11 +45,11 @@ final class Scope {
   <T, E extends Exception> T run(Locker.Routine<T, E> routine) throws E, InterruptedException {
     INNERMOST.set(this);
     try {
-      lock.onLost(this::interrupt);
+      lock.hold.loss.interruptWith(this::interrupt);
       return routine.run(lock);
     } catch (InterruptedException e) {
       if (end()) {
-        throw loss;
+        lock.throwIfLost();
       }
       throw e;
     } finally {
@@ -60,29 +58,29 @@ final class Scope {
     }
   }
 
-  private synchronized void interrupt(LockLostException cause) {
-    if (!isOver) {
-      loss = cause;
+  private synchronized void interrupt() {
+    if (!isOver && !isLost) {
       thread.interrupt();
+      isLost = true;
     }
   }
 
   /** Prevents later interrupts, and returns true if the loss has interrupted the thread. */
   private synchronized boolean end() {
     // The exception reports the loss, so its interrupt must not hit the caller's next call.
-    if (!isOver && loss != null) {
+    if (!isOver && isLost) {
       Thread.interrupted();
       if (outer != null) {
         outer.repeatInterrupt();
       }
     }
     isOver = true;
-    return loss != null;
+    return isLost;
   }
 
   /** Restores the interrupt for an outer lock that was lost too. */
   private synchronized void repeatInterrupt() {
-    if (loss != null) {
+    if (isLost) {
       thread.interrupt();
     } else if (outer != null) {
       outer.repeatInterrupt();

@@ -4,7 +4,6 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.function.Consumer;
 import sh.evermind.errors.LockLostException;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.lease.Core;
 import sh.evermind.internal.lease.KeptSession;
 
@@ -22,7 +21,7 @@ public final class Session extends Locker implements AutoCloseable {
 
   /** Returns the time for which the session is certain to last, or zero once it has ended. */
   public Duration remaining() {
-    return Moment.duration(session.remainingMs());
+    return session.remaining();
   }
 
   /**
@@ -35,10 +34,11 @@ public final class Session extends Locker implements AutoCloseable {
 
   /**
    * Closes the session and releases its locks, which signal their loss. It does not fail, and takes
-   * at most 2 s. If no node responds, the locks expire with the time to live.
+   * at most the client's timeout. The request is then repeated in the background, until it is
+   * confirmed or the time to live has passed.
    */
   @Override
   public void close() {
-    core.awaitUninterruptibly(session::close);
+    core.callers.awaitUninterruptibly(session::close);
   }
 }

@@ -10,7 +10,7 @@ import java.util.Optional;
  *     queued}, {@code wait_ended}, {@code delay_ended}, {@code downgraded} or {@code
  *     limit_changed}; {@code held} and {@code progress} in a snapshot; {@code lagged} after events
  *     were missed. Newer servers may add types.
- * @param key the key with the client's prefix; empty for {@code progress} and {@code lagged}
+ * @param key the key without the client's prefix; empty for {@code progress} and {@code lagged}
  * @param fencingToken the token of the grant that the event is about, or 0
  * @param owner the label of the holder or waiter, if it has one
  * @param metadata the metadata of the holder or waiter, which may be empty

@@ -47,6 +47,11 @@ public final class Arguments {
     return value;
   }
 
+  /** Returns a duration of at most 24 h, rounded up to whole ms. */
+  public static Duration upToADay(String name, Duration value, long minMs) {
+    return Duration.ofMillis(millis(name, value, minMs, DAY_MS));
+  }
+
   /** Returns the duration in ms, rounded up. */
   public static long millis(String name, Duration value, long min, long max) {
     Objects.requireNonNull(value, name);

@@ -18,13 +18,13 @@ import java.util.concurrent.ExecutionException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
+import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockRequest;
 import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
-import sh.evermind.internal.http.Loop;
-import sh.evermind.internal.http.Transport;
+import sh.evermind.events.Telemetry;
 import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
@@ -40,7 +40,7 @@ class CloseTest {
     evermind.openSession(HOUR).lock("threads-session");
     var waiter = Threads.start(() -> evermind.lock(LockRequest.of("threads").withUnlimitedWait()));
     until(() -> evermind.get("threads").orElseThrow().waiting() == 1);
-    assertTrue(namesSince(before).stream().anyMatch(name -> name.contains("SelectorManager")));
+    assertTrue(namesSince(before).stream().anyMatch(name -> name.equals("evermind-io")));
 
     evermind.close();
     waiter.thread().join();
@@ -81,22 +81,40 @@ class CloseTest {
     closed.await();
   }
 
-  /** Only newer JVMs register the HTTP client with a cleaner, as in the nightly run. */
   @Test
-  void closedClientIsGarbage() throws Exception {
-    WeakReference<Loop> loop = stoppedLoop();
+  void plainGrantOfAnotherThreadCanBeReleasedDuringClose(DevCluster cluster, Evermind other)
+      throws Exception {
+    Evermind evermind = cluster.builder().build();
+    Grant grant = evermind.acquire(LockRequest.of("job").withLease(HOUR));
+    CountDownLatch closing = new CountDownLatch(1);
+    evermind.openSession(HOUR).onEnd(loss -> closing.countDown());
+    Thread closer = new Thread(evermind::close);
+    closer.start();
+    closing.await();
+    Thread.currentThread().interrupt();
+    assertTrue(evermind.release(grant, Duration.ZERO));
+    assertTrue(Thread.interrupted());
+    closer.join();
+    assertTrue(other.get("job").isEmpty());
+  }
+
+  @Test
+  void closedClientIsGarbage(DevCluster cluster) throws Exception {
+    WeakReference<Telemetry> hook = hookOfAClosedClient(cluster);
     until(
         () -> {
           System.gc();
-          return loop.refersTo(null);
+          return hook.refersTo(null);
         });
   }
 
-  private static WeakReference<Loop> stoppedLoop() {
-    Transport transport = new Transport(List.of("http://127.0.0.1:1"), "key", null);
-    transport.loop.execute(() -> transport.loop.after(HOUR.toMillis(), transport::isIdle));
-    transport.stop();
-    return new WeakReference<>(transport.loop);
+  /** All parts of a client refer to its hook. */
+  private static WeakReference<Telemetry> hookOfAClosedClient(DevCluster cluster) throws Exception {
+    Telemetry hook = new Telemetry() {};
+    try (Evermind evermind = cluster.builder().telemetry(hook).build()) {
+      evermind.lock("garbage");
+    }
+    return new WeakReference<>(hook);
   }
 
   private static List<String> namesSince(Set<Thread> before) {

@@ -12,10 +12,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReadWriteLock;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
 import sh.evermind.EvermindLock;
+import sh.evermind.EvermindReadWriteLock;
 import sh.evermind.LockRequest;
 import sh.evermind.Session;
 import sh.evermind.errors.LockLostException;
@@ -84,6 +86,38 @@ class EvermindLockTest {
     reader.lock();
     assertThrows(IllegalStateException.class, evermind.reentrantLock("upgrade")::lock);
     reader.unlock();
+  }
+
+  @Test
+  void downgradeAdmitsReadersAndKeepsTheGrant(Evermind evermind, Evermind other) {
+    EvermindReadWriteLock mine = evermind.readWriteLock("downgrade");
+    ReadWriteLock theirs = other.readWriteLock("downgrade");
+    mine.writeLock().lock();
+    assertThrows(IllegalMonitorStateException.class, mine.readLock()::unlock);
+    mine.readLock().lock();
+    assertFalse(theirs.readLock().tryLock());
+
+    mine.writeLock().unlock();
+    assertTrue(theirs.readLock().tryLock());
+    theirs.readLock().unlock();
+    assertFalse(theirs.writeLock().tryLock());
+    assertThrows(IllegalStateException.class, mine.writeLock()::lock);
+
+    mine.readLock().unlock();
+    assertTrue(theirs.writeLock().tryLock());
+    theirs.writeLock().unlock();
+  }
+
+  @Test
+  void downgradeOfAnEndedGrantIsALoss(Evermind evermind) throws Exception {
+    EvermindReadWriteLock lock =
+        evermind.readWriteLock(LockRequest.of("ended").withLease(Duration.ofHours(1)));
+    lock.writeLock().lock();
+    lock.readLock().lock();
+    evermind.release("ended", lock.readLock().heldLock().orElseThrow().uuid());
+    lock.writeLock().unlock();
+    assertThrows(LockLostException.class, lock.readLock()::unlock);
+    assertEquals(Optional.empty(), evermind.get("ended"));
   }
 
   @Test

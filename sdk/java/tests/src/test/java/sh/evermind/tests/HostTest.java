@@ -1,22 +1,28 @@
 package sh.evermind.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static sh.evermind.tests.Threads.until;
 
 import java.time.Duration;
-import java.util.List;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.Filter;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
+import sh.evermind.HeldLock;
 import sh.evermind.Session;
-import sh.evermind.internal.http.Transport;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
 /** The application's thread pools, log handlers and callbacks. */
@@ -57,27 +63,43 @@ class HostTest {
   }
 
   @Test
-  void blockedLogHandlerTakesOneThreadAndDoesNotStopTheLoop() throws Exception {
+  void blockedLogHandlerTakesOneThreadAndDoesNotStopTheClient(Evermind evermind) throws Exception {
     CompletableFuture<Void> unblock = new CompletableFuture<>();
     Filter blocking = record -> unblock.join() != null;
     logger.setFilter(blocking);
-    Transport transport = new Transport(List.of("http://127.0.0.1:1"), "key", null);
     try {
       int before = Thread.activeCount();
-      for (int i = 0; i < 100; i++) {
-        transport.loop.logLater(System.Logger.Level.WARNING, "a loss");
+      for (int i = 0; i < 30; i++) {
+        HeldLock lock = evermind.lock("logged");
+        evermind.release(lock.key(), lock.uuid());
+        assertThrows(LockLostException.class, lock::close);
       }
-      assertTrue(Thread.activeCount() < before + 50);
-      transport.loop.execute(
-          () -> {
-            throw new IllegalStateException();
-          });
-      CompletableFuture<Void> ran = new CompletableFuture<>();
-      transport.loop.execute(() -> ran.complete(null));
-      ran.get();
+      assertTrue(Thread.activeCount() < before + 20);
     } finally {
       unblock.complete(null);
-      transport.stop();
     }
+  }
+
+  @Test
+  @Tag("nightly") void droppedLockIsAWarningAndStaysHeld(Evermind evermind) throws Exception {
+    Queue<String> messages = new ConcurrentLinkedQueue<>();
+    logger.setFilter(record -> !messages.add(record.getMessage()));
+    evermind.lock("dropped");
+    until(
+        () -> {
+          System.gc();
+          return messages.stream()
+              .anyMatch(text -> text.contains("\"dropped\" was garbage-collected"));
+        });
+    assertTrue(evermind.get("dropped").isPresent());
+  }
+
+  @Test
+  @Tag("nightly")
+  void fullHeapInterruptsTheRoutineAndTheClientRecovers(DevCluster cluster) throws Exception {
+    String output =
+        ReadmeTest.run(FullHeap.class.getName(), cluster, "-Xmx24m", "-XX:+UseSerialGC");
+    assertTrue(output.contains("interrupted while full: true"), output);
+    assertTrue(output.contains("the other lock is renewed"), output);
   }
 }

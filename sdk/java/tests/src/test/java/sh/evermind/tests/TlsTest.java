@@ -5,10 +5,18 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeout;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.net.ProxySelector;
+import java.net.URI;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.KeyStore;
 import java.time.Duration;
 import java.util.List;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509TrustManager;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 import sh.evermind.Evermind;
 import sh.evermind.HeldLock;
 import sh.evermind.errors.EvermindException;
@@ -16,27 +24,67 @@ import sh.evermind.junit.DevCluster;
 
 class TlsTest {
   @Test
-  void clientTrustsOnlyTheGivenCa() throws Exception {
+  void clientTrustsOnlyTheGivenCa(@TempDir Path directory) throws Exception {
     try (DevCluster cluster = DevCluster.start("--tls")) {
-      try (Evermind evermind = cluster.builder().build()) {
+      try (Evermind evermind = builder(cluster).build()) {
         assertTrue(evermind.withLock("tls", HeldLock::isHeld));
       }
       // With EVERMIND_CA_FILE.
       assertTrue(ReadmeTest.run("FirstLock", cluster).startsWith("fencing token "));
 
-      Evermind.Builder systemCas = cluster.builder().sslContext(SSLContext.getDefault());
+      Evermind.Builder systemCas = builder(cluster).sslContext(SSLContext.getDefault());
       try (Evermind evermind = systemCas.build()) {
         var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
         assertEquals("untrusted_certificate", failure.code());
       }
+      assertCaFileIsReadAgain(cluster, directory.resolve("ca.pem"));
+      assertNameIsVerified(cluster);
     }
+  }
+
+  private static void assertCaFileIsReadAgain(DevCluster cluster, Path file) throws Exception {
+    var system = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    system.init((KeyStore) null);
+    Files.write(
+        file,
+        ((X509TrustManager) system.getTrustManagers()[0]).getAcceptedIssuers()[0].getEncoded());
+    try (Evermind evermind = builder(cluster).caFile(file).build()) {
+      assertUntrusted(evermind);
+      Files.write(file, Files.readAllBytes(cluster.caFile().orElseThrow()));
+      assertTrue(evermind.get("tls").isEmpty());
+    }
+  }
+
+  private static void assertNameIsVerified(DevCluster cluster) throws Exception {
+    int port = URI.create(cluster.endpoints().get(0)).getPort();
+    try (Tunnel tunnel = new Tunnel(port);
+        Evermind right = builder(cluster).endpoints("https://localhost:1").build();
+        Evermind wrong = builder(cluster).endpoints("https://wrong.example").build()) {
+      ProxySelector previous = ProxySelector.getDefault();
+      ProxySelector.setDefault(tunnel.selector());
+      try {
+        assertTrue(right.get("tls").isEmpty());
+        assertUntrusted(wrong);
+      } finally {
+        ProxySelector.setDefault(previous);
+      }
+    }
+  }
+
+  /** The first handshake of a JVM can take seconds on a busy machine. */
+private static Evermind.Builder builder(DevCluster cluster) { return cluster.builder().timeout(Duration.ofSeconds(30)); }
+
+private static void assertUntrusted(Evermind evermind) {
+    var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
+    assertEquals("untrusted_certificate", failure.code());
   }
 
   @Test
   void endpointWithoutTlsFailsAtOnce() throws Exception {
     try (DevCluster cluster = DevCluster.start("--nodes", "1")) {
       String url = cluster.endpoints().get(0).replace("http:", "https:");
-      try (Evermind evermind = cluster.builder().endpoints(List.of(url)).build()) {
+      try (Evermind evermind =
+          builder(cluster).endpoints(List.of(url)).build()) {
         // Retries would take at least 28 s.
         var failure =
             assertTimeout(

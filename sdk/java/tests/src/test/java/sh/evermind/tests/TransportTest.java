@@ -11,14 +11,20 @@ import com.sun.net.httpserver.HttpHandler;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.net.ProxySelector;
+import java.net.URI;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -28,10 +34,17 @@ import sh.evermind.Evermind;
 import sh.evermind.Session;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.Reloadable;
+import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
+import sh.evermind.internal.lease.Core;
+import sh.evermind.internal.runtime.Durations;
 
 /** Behaviour that needs a fake node, and that the conformance suite does not cover. */
 class TransportTest {
+  private static final Duration TIMEOUT = Duration.ofMinutes(10);
+
   private HttpServer server;
 
   @AfterEach
@@ -68,8 +81,11 @@ class TransportTest {
               // No response: the request waits until its successor replaces it.
               numbers.add(exchange.getRequestHeaders().getFirst("Evermind-Operation"));
             });
-    // The hedged request after 1 s stands for the successor, and a window of 30 s is due by then.
-    Call call = acquire().waitFor(Double.POSITIVE_INFINITY, 30_000).hedgeAfter(1_000);
+    // A window of 30 s is due for its renewal at once.
+    Call call =
+        acquire()
+            .waitFor(Durations.FOREVER, Duration.ofSeconds(30))
+            .successorAfter(Duration.ofMillis(300));
     run(
         url,
         call,
@@ -91,7 +107,7 @@ class TransportTest {
                 reply(423, "{\"code\":\"lock_held\"}").handle(exchange);
               }
             });
-    Call call = acquire().waitFor(Double.POSITIVE_INFINITY, 0.001);
+    Call call = acquire().waitFor(Durations.FOREVER, Duration.ofNanos(1_000));
     run(url, call, () -> until(() -> new HashSet<>(numbers).size() >= 2));
   }
 
@@ -105,8 +121,9 @@ class TransportTest {
               if (path.equals(Call.RELEASE)) {
                 releases.countDown();
               }
-              boolean isOpening = path.equals(Call.OPEN_SESSION);
-              reply(isOpening ? 200 : 404, "{\"id\":\"s\",\"expiresIn\":3600000}").handle(exchange);
+              boolean isAccepted = path.startsWith(Call.OPEN_SESSION) || releases.getCount() == 0;
+              reply(isAccepted ? 200 : 404, "{\"id\":\"s\",\"expiresIn\":3600000}")
+                  .handle(exchange);
             });
     try (Evermind evermind = Evermind.builder().endpoints(url).apiKey("key").build()) {
       Session session = evermind.openSession(Duration.ofHours(1));
@@ -131,21 +148,86 @@ class TransportTest {
                     new String(body, StandardCharsets.UTF_8).split("extend").length - 1);
               }
             });
-    Transport transport = new Transport(List.of(url), "key", null);
+    Transport transport = transport(url);
     try {
-      transport.loop.execute(
+      transport.monitor.enter(
           () -> {
             for (int i = 0; i < 200; i++) {
               Call call = Call.post(Call.EXTEND, new JsonObject());
-              transport.start(call.hedgeAfter(250), reply -> {});
+              transport.start(call.hedgeAfter(Duration.ofMillis(100)), reply -> {});
             }
           });
       until(() -> batched.get() > 200 || singles.get() >= 400);
       assertTrue(batched.get() > 200, "no hedged request was in a batch");
     } finally {
-      transport.loop.execute(() -> transport.refuse(true));
-      transport.stop();
+      transport.monitor.enter(transport::close);
+      transport.monitor.pools.stop();
     }
+  }
+
+  @Test
+  void faultFailsTheCallsInProgressAndLaterCallsWork() throws Exception {
+    AtomicBoolean responds = new AtomicBoolean();
+    Transport transport =
+        transport(
+            serve(
+                exchange -> {
+                  if (responds.get()) {
+                    reply(200, "{}").handle(exchange);
+                  }
+                }));
+    Core core = new Core(transport, "", null, true);
+    try {
+      var open = core.callers.submit(core.task(acquire()), Reply::failure);
+      Error fault = new OutOfMemoryError("injected");
+      transport.monitor.schedule(
+          Duration.ZERO,
+          () -> {
+            throw fault;
+          });
+      assertEquals(fault, open.get().cause());
+      responds.set(true);
+      core.call(acquire()).orThrow();
+    } finally {
+      core.close();
+    }
+  }
+
+  @Test
+  void requestsUseTheProxyOfTheJvm() throws Exception {
+    CompletableFuture<URI> target = new CompletableFuture<>();
+    serve(
+        exchange -> {
+          target.complete(exchange.getRequestURI());
+          reply(404, "{\"code\":\"lock_not_found\"}").handle(exchange);
+        });
+    ProxySelector previous = ProxySelector.getDefault();
+    ProxySelector.setDefault(ProxySelector.of(server.getAddress()));
+    try (Evermind evermind =
+        Evermind.builder()
+            .endpoints("http://locks.example/base")
+            .apiKey("key")
+            .timeout(TIMEOUT)
+            .build()) {
+      evermind.get("k");
+      assertEquals("http://locks.example/base/v1/locks?key=k", target.get().toString());
+    } finally {
+      ProxySelector.setDefault(previous);
+    }
+  }
+
+  @Test
+  void userAgentHasTheVersionOfThePom() throws Exception {
+    CompletableFuture<String> agent = new CompletableFuture<>();
+    String url =
+        serve(exchange -> agent.complete(exchange.getRequestHeaders().getFirst("User-Agent")));
+    String version = Files.readString(Path.of("pom.xml")).split("</?version>")[1];
+    run(url, acquire(), () -> assertEquals("evermind-java/" + version, agent.get()));
+  }
+
+  private static Transport transport(String url) {
+    Sender sender = new Sender(Reloadable.of("key"), Reloadable.of(null));
+    return new Transport(List.of(url), sender, TIMEOUT, null);
   }
 
   private static Call acquire() {
@@ -153,18 +235,19 @@ class TransportTest {
   }
 
   private static void run(String url, Call call, Executable check) {
-    Transport transport = new Transport(List.of(url), "key", null);
+    Transport transport = transport(url);
     try {
-      transport.loop.execute(() -> transport.start(call, reply -> {}));
+      transport.monitor.enter(() -> transport.start(call, reply -> {}));
       assertAll(check);
     } finally {
-      transport.loop.execute(() -> transport.refuse(true));
-      transport.stop();
+      transport.monitor.enter(transport::close);
+      transport.monitor.pools.stop();
     }
   }
 
   private static void assertNotUnderstood(String url) {
-    try (Evermind evermind = Evermind.builder().endpoints(url).apiKey("key").build()) {
+    try (Evermind evermind =
+        Evermind.builder().endpoints(url).apiKey("key").timeout(TIMEOUT).build()) {
       assertEquals(
           "not_understood", assertThrows(EvermindException.class, () -> evermind.get("k")).code());
     }

@@ -1,67 +1,89 @@
 package sh.evermind.internal.http;
 
-import java.util.function.BiConsumer;
+import sh.evermind.internal.runtime.Moment;
 
-/** One request of a call, from its start until it has an outcome or is stopped. */
+/**
+ * One try of a call at one endpoint: first queued, then sent, until it has a reply or is stopped.
+ */
 final class Attempt {
-  final Moment sent = Moment.now();
+  final Failover failover;
   final Call call;
-  final Request request;
-  final long turn;
   final Window window;
-  final boolean isAlone;
+  final Lane lane;
+  final boolean needsToken;
 
-  /** Cancels the request, once it has been sent. */
-  Runnable cancel = () -> {};
+  /** The request with this attempt, or null while it is queued. */
+  Exchange exchange;
 
-  private final BiConsumer<Attempt, Reply> done;
-  private Loop.Timer timeout;
   private boolean isOpen = true;
 
-  Attempt(
-      Call call,
-      Request request,
-      long turn,
-      Window window,
-      boolean isAlone,
-      BiConsumer<Attempt, Reply> done) {
-    this.call = call;
-    this.request = request;
-    this.turn = turn;
+  Attempt(Failover failover, Window window, Endpoint endpoint, boolean isFree) {
+    this.failover = failover;
     this.window = window;
-    this.isAlone = isAlone;
-    this.done = done;
-  }
-
-  /** Starts the timeout. The HTTP client's own timeout ends with the headers of the response. */
-  void expireAfter(Loop loop, double limitMs) {
-    timeout = loop.after(limitMs, this::expire);
+    call = failover.call;
+    lane = endpoint.lane(call.lane());
+    needsToken = !isFree && call.lane() == Lane.Kind.OTHERS;
   }
 
   boolean isOpen() {
     return isOpen;
   }
 
-  /** Reports the outcome, unless the attempt is over. */
+  /** Returns true if it was sent as a request that the node may hold. */
+  boolean mayWait() {
+    return exchange != null && exchange.mayWait;
+  }
+
+  /** Returns true for a wait that no batch can take. It must not lose its position in the queue. */
+  boolean skipsQueue() {
+    return window.waits() && call.isAlone && !needsToken;
+  }
+
+  void sentIn(Exchange request) {
+    exchange = request;
+    call.deliveries++;
+    failover.onSent(this);
+  }
+
   void complete(Reply reply) {
-    if (isOpen) {
-      isOpen = false;
-      timeout.cancel();
-      done.accept(this, new Reply(reply.json(), reply.failure(), sent));
+    if (exchange != null && reply.failure() != null && reply.failure().wasNeverSent()) {
+      call.deliveries--;
+    }
+    if (end()) {
+      Moment sent = exchange == null ? null : exchange.sent;
+      failover.onReply(this, new Reply(reply.json(), reply.failure(), sent));
+    } else if (reply.failure() == null) {
+      call.onLateSuccess.run();
     }
   }
 
-  /** Cancels the request without an outcome. */
-  void stop() {
-    if (isOpen) {
-      isOpen = false;
-      timeout.cancel();
-      cancel.run();
+  /** Handles a reply that only a batch gets. */
+  void repeatAlone(Reply reply) {
+    if (end()) {
+      failover.repeatAlone(this, reply);
     }
   }
 
-  private void expire() {
-    stop();
-    done.accept(this, Reply.failed(Failure.UNANSWERED));
+  /** Gives the attempt up, and closes its connection so that the node gives it up too. */
+  void cancel() {
+    if (end() && exchange != null) {
+      exchange.closeIfUnwanted();
+    }
+  }
+
+  /** Ignores the reply. If that is due soon, waiting for it is cheaper than a new connection. */
+  void discard() {
+    if (end() && mayWait()) {
+      exchange.close();
+    }
+  }
+
+  private boolean end() {
+    boolean wasOpen = isOpen;
+    isOpen = false;
+    if (exchange == null) {
+      lane.queue.remove(this);
+    }
+    return wasOpen;
   }
 }

@@ -4,15 +4,20 @@ import com.grack.nanojson.JsonObject;
 import com.grack.nanojson.JsonWriter;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Map;
 import java.util.StringJoiner;
+import java.util.function.Consumer;
+import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Moment;
 
-/** A request to the API with its time limits. It must not be changed once it has started. */
+/** A request to the API with its time limits. */
 public final class Call {
   public static final String ACQUIRE = "/lock/acquire";
   public static final String EXTEND = "/lock/extend";
   public static final String RELEASE = "/lock/release";
   public static final String OPEN_SESSION = "/v1/sessions";
+  public static final String CLOSE_SESSION = "/v1/sessions/close";
   public static final String KEEP_ALIVE = "/v1/sessions/keepalive";
 
   final String path;
@@ -20,18 +25,29 @@ public final class Call {
   /** The JSON body of a POST, or null for a GET. */
   final String body;
 
-  double windowMs;
-  double windowMaxMs;
+  final Moment created = Moment.now();
+  Duration wait = Duration.ZERO;
+  Duration windowMax = Duration.ZERO;
+  Duration successorMax = Durations.FOREVER;
 
-  /** The response timeout after the window: the server's 10 s, plus 2 s for the network. */
-  double graceMs = 12_000;
+  /** The longest duration of a request that waits, because proxies close idle requests. */
+  Duration waitingRequestMax = Duration.ofSeconds(25);
 
-  double hedgeMs = 1_000;
-  boolean hedgesAtOneEndpoint;
-  boolean isCleanUp;
+  /** The time limit, or null for the client's timeout after the wait. */
+  Moment deadline;
+
+  /** The hedge delay, or null for the default of the lane. */
+  Duration hedge;
+
+  String traceparent;
+  private boolean isPoll;
   boolean isOnce;
   boolean isAlone;
   Runnable onLateSuccess = () -> {};
+  Consumer<Failure> onFailure = failure -> {};
+
+  /** The number of requests that may have reached a node. */
+  int deliveries;
 
   /** The call whose client id this call should use, so that it settles that call. */
   Call predecessor;
@@ -56,30 +72,39 @@ public final class Call {
   }
 
   /** Lets an acquire wait. A wait beyond the server's limit is split into several operations. */
-  public Call waitFor(double waitMs, double serverLimitMs) {
-    windowMs = waitMs;
-    windowMaxMs = serverLimitMs;
+  public Call waitFor(Duration time, Duration serverLimit) {
+    wait = time;
+    windowMax = serverLimit;
     return this;
   }
 
-  /** Marks a long poll, whose response is due {@code lateMs} after its wait at the latest. */
-  public Call longPoll(double waitMs, double lateMs) {
-    windowMs = waitMs;
-    graceMs = lateMs;
+  /** Replaces a waiting request after this time at the latest. */
+  public Call successorAfter(Duration delay) {
+    successorMax = delay;
     return this;
   }
 
-  /** Sends a second request after this delay, even to the same address, which may be a proxy. */
-  public Call hedgeAfter(double delayMs) {
-    hedgeMs = delayMs;
-    hedgesAtOneEndpoint = true;
+  /** Marks a long poll, whose response is due after this time at the latest. */
+  public Call longPoll(Duration limit) {
+    isPoll = true;
+    waitingRequestMax = limit;
+    return alone();
+  }
+
+  public Call hedgeAfter(Duration delay) {
+    hedge = delay;
     return this;
   }
 
-  /** Limits the call to 2 s, in which it reaches three nodes, and lets it run during a close. */
-  public Call cleanUp() {
-    isCleanUp = true;
-    return hedgeAfter(400);
+  public Call until(Moment limit) {
+    deadline = limit;
+    return this;
+  }
+
+  /** Sets the trace context, which may be null. */
+  public Call traced(String context) {
+    traceparent = context;
+    return this;
   }
 
   /** Never repeats a request that may have taken effect. */
@@ -105,9 +130,26 @@ public final class Call {
     onLateSuccess = task;
   }
 
-  /** Returns true once a numbered call may have sent a request. */
-  public boolean hasStarted() {
-    return clientId != null;
+  /** Sets the observer of the failures that are retried. */
+  public void onFailure(Consumer<Failure> observer) {
+    onFailure = observer;
+  }
+
+  /** Returns true if the call may have taken effect despite this failure. */
+public boolean mayHaveSucceeded(Failure failure) {
+// A refusal such as a 401 is only about its own request.
+return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();}
+
+  boolean isPoll() {
+    return isPoll;
+  }
+
+  Lane.Kind lane() {
+    return switch (path) {
+      case EXTEND, KEEP_ALIVE -> Lane.Kind.RENEWALS;
+      case RELEASE, CLOSE_SESSION -> Lane.Kind.RELEASES;
+      default -> Lane.Kind.OTHERS;
+    };
   }
 
   boolean isNumbered() {

@@ -1,8 +1,9 @@
 package sh.evermind.internal.http;
 
-import java.security.SecureRandom;
-import java.util.HexFormat;
+import java.time.Duration;
 import java.util.TreeSet;
+import sh.evermind.internal.runtime.Entropy;
+import sh.evermind.internal.runtime.Moment;
 
 /** A random id and its sequence numbers, by which the cluster deduplicates retries. */
 final class ClientId {
@@ -10,28 +11,20 @@ final class ClientId {
   private static final int OPEN_MAX = 16;
 
   /** The cluster drops its record after 60 s. */
-  private static final double IDLE_MAX_MS = 30_000;
+  private static final Duration IDLE_MAX = Duration.ofSeconds(30);
 
-  private static final SecureRandom RANDOM = new SecureRandom();
-
-  final String hex;
+  final String hex = Entropy.hex();
   private final TreeSet<Long> open = new TreeSet<>();
   private long next = 1;
   private boolean isKnown;
   private Moment heard = Moment.now();
-
-  ClientId() {
-    byte[] bytes = new byte[16];
-    RANDOM.nextBytes(bytes);
-    hex = HexFormat.of().formatHex(bytes);
-  }
 
   boolean hasRoomFor(int count) {
     return open.size() + count <= OPEN_MAX;
   }
 
   boolean isIdle() {
-    return open.isEmpty() && heard.leftMs() < -IDLE_MAX_MS;
+    return open.isEmpty() && heard.plus(IDLE_MAX).certainAt(Moment.now()).isZero();
   }
 
   long begin() {
@@ -52,13 +45,14 @@ final class ClientId {
   /** Returns the value of {@code Evermind-Operation} (docs/reference/clients.md). */
   String header(long sequence) {
     StringBuilder header = new StringBuilder().append(sequence).append('/').append(open.first());
-    char separator = ';';
+    int ranges = 0;
     for (long number : open) {
       Long higher = open.higher(number);
       long last = (higher == null ? next : higher) - 1;
-      if (number < last) {
-        header.append(separator).append(number + 1).append('-').append(last);
-        separator = ',';
+      // A clean-up must use the id of its acquire, even if that id is full.
+if (number < last && ranges < OPEN_MAX) {
+        header.append(ranges == 0 ? ';' : ',').append(number + 1).append('-').append(last);
+        ranges++;
       }
     }
     return header.append(isKnown ? "" : ";open").toString();

@@ -1,57 +1,134 @@
 package sh.evermind.internal.http;
 
+import java.net.URI;
+import java.net.UnknownHostException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Predicate;
+import sh.evermind.internal.runtime.Moment;
 
-/**
- * The endpoints in round-robin order. A turn is a counter whose value modulo the number of
- * endpoints is the index, so a slow call cannot undo the choice of a more recent call.
- */
+/** The addresses of all URLs, best first. Slow nodes are last, the least recently marked first. */
 final class Endpoints {
+  private static final int ADDRESSES_MAX = 16;
+
   /** The other nodes may be unreachable, so a busy node is left at most this often. */
-  private static final double MOVE_EVERY_MS = 60_000;
+  private static final Duration MOVE_EVERY = Duration.ofMinutes(1);
 
-  private final List<String> urls;
-  private long current;
-  private double movedAt = Double.NEGATIVE_INFINITY;
+  private final Transport transport;
+  private final List<Endpoint> order = new ArrayList<>();
+  private final Set<URI> resolving = new HashSet<>();
+  private Moment mayMoveAt = Moment.now();
 
-  Endpoints(List<String> urls) {
-    this.urls = urls;
+  Endpoints(Transport transport, List<URI> urls) {
+    this.transport = transport;
+    urls.forEach(url -> order.add(new Endpoint(transport, url, null)));
     // Otherwise all clients with the same list would use its first node.
-    current = ThreadLocalRandom.current().nextInt(urls.size());
+    Collections.rotate(order, ThreadLocalRandom.current().nextInt(order.size()));
   }
 
   int count() {
-    return urls.size();
+    return order.size();
   }
 
-  long current() {
-    return current;
+  Endpoint best() {
+    return order.get(0);
   }
 
-  String url(long turn) {
-    return urls.get((int) (turn % urls.size()));
+  /** Returns the best endpoint that meets a condition. */
+  Optional<Endpoint> best(Predicate<Endpoint> condition) {
+    return order.stream().filter(condition).findFirst();
   }
 
-  /** Returns the turn to try after a failure at this turn. */
-  long after(long turn) {
-    return Math.max(turn + 1, current);
+  /** Moves all calls away from a node after a late or failed request. */
+  void markSlow(Endpoint endpoint) {
+    endpoint.isSlow = true;
+    if (order.remove(endpoint)) {
+      order.add(endpoint);
+    }
+    if (endpoint != best()) {
+      endpoint.queued().forEach(attempt -> attempt.failover.move());
+    }
+    if (endpoint.route != null) {
+      resolve(endpoint.url);
+    }
   }
 
-  void stay(long turn) {
-    current = Math.max(current, turn);
-  }
-
-  void leave(long turn) {
-    if (current == turn) {
-      current++;
+  void markHealthy(Endpoint endpoint) {
+    if (endpoint.isSlow) {
+      endpoint.isSlow = false;
+      sort();
     }
   }
 
   void leaveBusyNode() {
-    if (Moment.millis() - movedAt >= MOVE_EVERY_MS) {
-      movedAt = Moment.millis();
-      current++;
+    if (mayMoveAt.isPast()) {
+      mayMoveAt = Moment.after(MOVE_EVERY);
+      markSlow(best());
     }
+  }
+
+  /** Starts a lookup, unless one is in progress. The JVM's cache limits the DNS queries. */
+  void resolve(URI url) {
+    if (resolving.add(url)) {
+      transport.monitor.offload(() -> lookUp(url));
+    }
+  }
+
+  void retire() {
+    order.forEach(Endpoint::retire);
+  }
+
+  /** Runs in an I/O thread. */
+  private void lookUp(URI url) {
+    List<Route> routes;
+    try {
+      routes = Route.resolve(url);
+    } catch (UnknownHostException | RuntimeException e) {
+      transport.monitor.run(() -> failUnresolved(url, Sender.failure(url, e)));
+      return;
+    }
+    transport.monitor.run(() -> update(url, routes));
+  }
+
+  private void update(URI url, List<Route> routes) {
+    resolving.remove(url);
+    List<Route> added = new ArrayList<>(routes);
+    Collections.shuffle(added);
+    for (Endpoint endpoint : of(url)) {
+      if (endpoint.route == null) {
+        endpoint.resolved(added.remove(0));
+      } else if (!added.remove(endpoint.route)) {
+        order.remove(endpoint);
+        endpoint.retire();
+      }
+    }
+    int room = ADDRESSES_MAX - of(url).size();
+    added.stream().limit(room).forEach(route -> order.add(new Endpoint(transport, url, route)));
+    sort();
+  }
+
+  /** Addresses from an earlier lookup stay in use. */
+  private void failUnresolved(URI url, Failure failure) {
+    resolving.remove(url);
+    Endpoint endpoint = of(url).get(0);
+    if (endpoint.route == null) {
+      endpoint.queued().forEach(attempt -> attempt.complete(Reply.failed(failure)));
+      markSlow(endpoint);
+    }
+  }
+
+  private List<Endpoint> of(URI url) {
+    return order.stream().filter(endpoint -> endpoint.url.equals(url)).toList();
+  }
+
+  private void sort() {
+    order.sort(Comparator.comparing(endpoint -> endpoint.isSlow));
   }
 }

@@ -1,266 +1,262 @@
 package sh.evermind.internal.http;
 
-import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
 
 /**
- * Sends the attempts of one call until one has a final reply. The two latest attempts count: a
- * hedged request overlaps a silent one, and the requests of a long wait overlap so that the queue
- * position survives the failure of a node.
+ * Makes the attempts of one call until one has a final reply, or the time limit is reached. Any
+ * open attempt can end the call, but only the latest causes a hedge or a retry.
  */
-final class Failover {
-  /** The longest duration of one request, because proxies close idle requests. */
-  private static final double REQUEST_MAX_MS = 25_000;
+final class Failover implements TimerGroup.Member {
+  /** The time for which a replaced wait stays open, so that its successor is queued first. */
+  private static final Duration HANDOVER = Duration.ofSeconds(1);
 
-  /** The time for which a replaced request stays open, so that its successor is queued first. */
-  private static final double HANDOVER_MS = 1_000;
-
-  /** An acquire that was disconnected after this time was probably queued, and has not failed. */
-  private static final double WAITING_MIN_MS = 1_000;
-
-  /** A connection that breaks after this time may have hit a proxy's idle timeout. */
-  private static final double IDLE_CUT_MIN_MS = 4_000;
-
-  /** The longest pause of a waiting acquire in a hold-off, which an operator may end early. */
-  private static final double HOLD_OFF_POLL_MS = 5_000;
-
-  private static final double CLEAN_UP_MAX_MS = 2_000;
+  /** A wait may never end, so it logs an outage after this many retries: about twice a minute. */
+  private static final int WARN_EVERY = 30;
 
   final Call call;
   private final Transport transport;
-  private final Endpoints endpoints;
   private final Consumer<Reply> done;
   private final Operation operation;
-  private final Backoff backoff = new Backoff();
+  private final Pacing pacing;
+  private final History history;
+
+  /** The open attempts, oldest first. */
   private final List<Attempt> attempts = new ArrayList<>(2);
-  private final double waitsUntil;
-  private Attempt newer;
-  private Attempt older;
+
+  private Attempt latest;
+
+  /** Null if the next attempt needs a new operation. */
   private Window window;
-  private Loop.Timer next;
-  private Loop.Timer timeout;
-  private double overlapAfterMs;
-  private boolean isAlone;
-  private boolean isOver;
-  private int hedges;
-  private int tries;
-  private int untrusted;
 
-  /** The 410 of a node that no longer has the requested events. */
-  private Reply gone;
-
-  /** True if an attempt may have taken effect. */
-  private boolean isUncertain;
-
-  /** True if an attempt under the current client id may have reached the cluster. */
-  private boolean hasReached;
-
-  /** True if the call may have taken effect under a client id that the cluster has dropped. */
-  private boolean wasForgotten;
+  private Moment nextAt = Moment.NEVER;
+  private String retryReason;
+  private int retries;
 
   Failover(Transport transport, Call call, Operation operation, Consumer<Reply> done) {
     this.transport = transport;
     this.call = call;
     this.operation = operation;
     this.done = done;
-    endpoints = transport.endpoints;
-    waitsUntil = Moment.millis() + call.windowMs;
-    overlapAfterMs = endpoints.count() > 1 ? 12_000 : 24_000;
-    isAlone = call.isAlone;
-    window = Window.next(call, call.windowMs);
+    pacing = new Pacing(call, transport.timeout);
+    history = new History(call);
+    window = Window.next(call, call.wait);
   }
 
   void start() {
-    if (call.isCleanUp) {
-      timeout = transport.loop.after(CLEAN_UP_MAX_MS, () -> abort(Failure.UNANSWERED));
-    }
-    send(endpoints.current());
+    transport.calls.add(this, call.deadline);
+    enqueue(transport.endpoints.best(), true);
   }
 
   void abort(Failure failure) {
+    attempts.forEach(Attempt::cancel);
     finish(Reply.failed(failure));
   }
 
-  private void send(long turn) {
-    double restMs = waitsUntil - Moment.millis();
-    if (window == null || window.isDue()) {
-      window = Window.next(call, restMs);
-      operation.renew();
+  @Override
+  public Moment tick(Moment now) {
+    if (!call.deadline.isAfter(now)) {
+      abort(call.isOnce && latest.isOpen() ? Failure.UNANSWERED : history.failure());
+      return Moment.NEVER;
     }
-    tries++;
-    String client = operation == null ? null : operation.clientHeader();
-    String number = operation == null ? null : operation.header();
-    Request request = new Request(endpoints.url(turn), call.path, window.body(), client, number);
-    newer = new Attempt(call, request, turn, window, isAlone, this::onReply);
-    attempts.removeIf(attempt -> !attempt.isOpen());
-    attempts.add(newer);
-    double limitMs = Math.min(call.windowMs + call.graceMs, REQUEST_MAX_MS);
-    newer.expireAfter(transport.loop, limitMs);
-    double patienceMs = patienceMs(restMs);
-    next = patienceMs < limitMs ? transport.loop.after(patienceMs, this::onSilence) : null;
-    transport.send(newer);
-  }
-
-  /** Returns the time without a response after which the next request starts. */
-  private double patienceMs(double restMs) {
-    double patienceMs = Double.POSITIVE_INFINITY;
-    // Each request of a watcher counts against the server's limit on watchers.
-    if (call.isOnce || (call.body == null && call.windowMs > 0)) {
-      return patienceMs;
-    }
-    if (call.windowMs + call.graceMs > REQUEST_MAX_MS) {
-      patienceMs = overlapAfterMs;
-    }
-    if ((endpoints.count() > 1 || call.hedgesAtOneEndpoint) && (hedges == 0 || restMs <= 0)) {
-      patienceMs = Math.min(patienceMs, call.hedgeMs * Math.pow(2, hedges));
-    }
-    return patienceMs;
-  }
-
-  /** The request is waiting for its lock, or its node hangs. */
-  private void onSilence() {
-    double now = Moment.millis();
-    if (now >= waitsUntil + call.graceMs) {
-      retry(Reply.failed(Failure.UNANSWERED));
-      return;
-    }
-    if (now < waitsUntil) {
-      backoff.reset();
-    } else {
-      backoff.troubledSince(waitsUntil);
-    }
-    hedges++;
-    isUncertain = true;
-    // The unanswered request may be a stalled batch.
-    isAlone = true;
-    if (older != null) {
-      transport.loop.after(HANDOVER_MS, older::stop);
-    }
-    older = newer;
-    send(endpoints.after(newer.turn));
-  }
-
-  private void onReply(Attempt attempt, Reply reply) {
-    Failure failure = reply.failure();
-    boolean isLapse = reply.failedWith("lock_held") && attempt.window.hasLapsed();
-    boolean isFinal = failure == null || !(failure.isTemporary() || failure.isForgotten());
-    if (attempt != newer && (attempt != older || !isFinal || isLapse)) {
-      return;
-    }
-    if (next != null) {
-      next.cancel();
-    }
-    if (isLapse) {
-      send(attempt.turn);
-    } else if (reply.isQueued() && !attempt.isAlone) {
-      // The node keeps the queue position until the acquire is repeated there as a single request.
-      isAlone = true;
-      older = attempt == newer ? null : newer;
-      backoff.reset();
-      send(attempt.turn);
-    } else if (isFinal) {
-      conclude(attempt, reply);
-    } else {
-      retry(reply);
-    }
-  }
-
-  private void conclude(Attempt attempt, Reply reply) {
-    Failure failure = reply.failure();
-    if (failure != null && failure.isForeign()) {
-      endpoints.leave(attempt.turn);
-    } else {
-      endpoints.stay(attempt.turn);
-      // Other refusals happen before the cluster records the client.
-      if (operation != null
-          && (failure == null || List.of(404, 409, 423).contains(failure.status()))) {
-        operation.answered();
+    if (!nextAt.isAfter(now)) {
+      if (!latest.isOpen()) {
+        resend(retryReason, pacing.hasPosition());
+      } else if (latest.exchange != null) {
+        hedge();
+      } else if (latest.lane.endpoint.route == null && !latest.lane.endpoint.isSlow) {
+        transport.endpoints.markSlow(latest.lane.endpoint);
+      } else {
+        move();
       }
     }
-    boolean isGone = reply.failedWith("lock_not_found") || reply.failedWith("not_owner");
-    boolean wasReleased = isGone && wasForgotten && call.path.equals(Call.RELEASE);
-    finish(wasReleased ? Reply.failed(Failure.ALREADY_RELEASED) : reply);
+    return Moment.earlier(nextAt, call.deadline);
   }
 
-  /** Schedules the next attempt after a failure of the latest, or gives up. */
-  private void retry(Reply reply) {
+  /** Returns the request of the latest attempt, at the time when it is sent. */
+  Request request() {
+    String client = operation == null ? null : operation.clientHeader();
+    String number = operation == null ? null : operation.header();
+    return new Request(call.path, window.body(), client, number, call.traceparent);
+  }
+
+  /** Moves the latest attempt, which is still queued, unless that is a move to a slow node. */
+  void move() {
+    Endpoint next = nextEndpoint();
+    if (next == latest.lane.endpoint || (next.isSlow && !latest.lane.endpoint.isSlow)) {
+      wakeAt(pacing.moveAt());
+    } else {
+      send(next, !latest.needsToken);
+    }
+  }
+
+  void onSent(Attempt attempt) {
+    int endpoints = transport.endpoints.count();
+    wakeAt(pacing.hedgeAt(attempt.exchange, attempts.size() < endpoints, endpoints == 1));
+    if (attempt.mayWait() && attempts.size() > 2) {
+      // Two requests keep the position if a node fails. A third overlaps them briefly.
+      List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
+      if (waits.size() > 2) {
+        waits.get(waits.size() - 3).exchange.expireAfter(HANDOVER);
+      }
+      if (waits.size() > 3) {
+        drop(waits.get(0));
+      }
+    }
+  }
+
+  void onReply(Attempt attempt, Reply reply) {
     Failure failure = reply.failure();
-    gone = failure.status() == 410 ? reply : gone;
-    untrusted = failure.isUntrusted() ? untrusted + 1 : 0;
-    // A pending request may be at a node that still has the events.
-    boolean isGone =
-        gone != null && tries >= endpoints.count() && attempts.stream().noneMatch(Attempt::isOpen);
-    long turn = endpoints.after(newer.turn);
-    endpoints.leave(newer.turn);
-    boolean hadNoEffect = failure.hadNoEffect() || failure.is("client_expired");
-    isUncertain |= !hadNoEffect;
-    double delayMs = delayMs(failure);
-    if (failure.isForgotten() && operation != null) {
+    int older = attempts.indexOf(attempt);
+    attempts.remove(attempt);
+    if (failure != null && attempt.window != window) {
+      // A later operation of this call may still be granted.
+      return;
+    }
+    if (failure != null && (failure.isTemporary() || history.needsNewId(failure))) {
+      onFailure(attempt, failure);
+    } else if (reply.failedWith("lock_held") && window.hasLapsed()) {
+      send(attempt.lane.endpoint, true);
+    } else {
+      if (failure == null && older > 0 && reply.time("waited").isZero()) {
+        // The lock was free, so the earlier requests were not waiting for it.
+        List.copyOf(attempts.subList(0, older)).forEach(late -> late.exchange.markSlow());
+      }
+      conclude(attempt, reply);
+    }
+  }
+
+  /** Continues with single requests, at the same node, which may be keeping a queue position. */
+  void repeatAlone(Attempt attempt, Reply reply) {
+    attempts.remove(attempt);
+    if (reply.status() < 400) {
+      history.recordUnknownOutcome();
+    }
+    if (attempt == latest || (reply.isQueued() && !call.isAlone)) {
+      call.isAlone = true;
+      if (reply.isQueued()) {
+        pacing.recordWaiting();
+      }
+      send(attempt.lane.endpoint, true);
+    }
+  }
+
+  private void hedge() {
+    pacing.recordHedge();
+    history.recordUnknownOutcome();
+    if (latest.mayWait()) {
+      pacing.recordWaiting();
+      history.recordWaiting();
+      call.isAlone = true;
+      send(nextEndpoint(), true);
+    } else {
+      latest.exchange.markSlow();
+      resend("late", false);
+    }
+  }
+
+  private void onFailure(Attempt attempt, Failure failure) {
+    if (failure.isTemporary()) {
+      history.record(attempt.lane.endpoint, failure);
+    }
+    if (attempt != latest) {
+      return;
+    }
+    if (!failure.isTemporary()) {
       operation.restart();
-      // An extension must not be applied twice. A uuid acquires and releases a lock only once.
-      if (delayMs < 0 || (call.path.equals(Call.EXTEND) && (isUncertain || hasReached))) {
+      window = Window.next(call, pacing.waitEnd.remaining());
+      if (!history.recordNewId(failure)) {
         abort(Failure.of("outcome_unknown", "the outcome of an earlier attempt is unknown"));
         return;
       }
-      wasForgotten |= isUncertain;
-      older = null;
-      hasReached = false;
-    } else {
-      hasReached |= failure.status() != 421 && !failure.wasNeverSent();
+    } else if (pacing.isHeldOff(failure)) {
+      window = null;
     }
-    if (delayMs < 0 || isGone || untrusted >= endpoints.count() || (call.isOnce && !hadNoEffect)) {
-      finish(gone == null ? reply : gone);
+    boolean isTooLate = pacing.leastDelay(failure).compareTo(call.deadline.remaining()) > 0;
+    if (isTooLate || (call.isOnce && !failure.hadNoEffect())) {
+      abort(failure);
+    } else if (attempts.isEmpty()
+        && transport.endpoints.best(e -> !history.excludes(e)).isEmpty()) {
+      abort(history.failure());
     } else {
-      transport.loop.logLater(Level.DEBUG, "retrying " + newer.request + ": " + failure.message());
-      next = transport.loop.after(delayMs, () -> send(turn));
+      retryReason = failure.code();
+      wakeAt(pacing.retryAt(attempt, failure));
+      if (++retries % WARN_EVERY == 0 && !call.wait.isZero()) {
+        transport.reporter.warn("still waiting for the cluster: " + failure.message());
+      }
     }
   }
 
-  /** Returns the delay after a failure of the latest attempt, or a negative number to give up. */
-  private double delayMs(Failure failure) {
-    double now = Moment.millis();
-    double ageMs = now - newer.sent.monotonic();
-    boolean isWaiting = now < waitsUntil;
-    // A proxy that closes waiting requests will do so again, so overlap the next one earlier.
-    if (isWaiting && (failure.isForeign() || (failure.isBroken() && ageMs >= IDLE_CUT_MIN_MS))) {
-      overlapAfterMs = Math.max(WAITING_MIN_MS, Math.min(overlapAfterMs, ageMs * 0.8));
+  private void resend(String reason, boolean isFree) {
+    transport.reporter.emit(hook -> hook.retried(reason));
+    send(nextEndpoint(), isFree);
+  }
+
+  private void send(Endpoint endpoint, boolean isFree) {
+    if (latest.exchange == null) {
+      drop(latest);
     }
-    // Other errors are about one node, so their Retry-After does not apply to the next.
-    boolean isRestoring = failure.is("restoring");
-    double leastMs = isRestoring || failure.status() == 429 ? failure.retryAfterMs() : 0;
-    if (isWaiting && isRestoring && call.windowMaxMs > 0) {
-      // Time in a hold-off counts as waiting. The next request waits for the time that is left.
-      leastMs = Math.min(Math.min(Math.max(leastMs, 1_000), HOLD_OFF_POLL_MS), waitsUntil - now);
-      window = null;
-      backoff.reset();
-    } else if (isWaiting
-        && (failure.isForeign() || failure.isBroken())
-        && ageMs >= WAITING_MIN_MS) {
-      backoff.reset();
-      backoff.troubledSince(now);
+    // A request that arrived late would wait beyond the end. An operation without a wait settles
+    // it.
+    boolean isOverdue = !call.wait.isZero() && pacing.waitEnd.isPast();
+    if (window == null || window.isDue() || (isOverdue && window.waits())) {
+      window = Window.next(call, pacing.waitEnd.remaining());
+      if (!window.waits()) {
+        operation.end();
+      }
+      operation.renew();
     }
-    backoff.troubledSince(newer.sent.monotonic());
-    return backoff.nextDelayMs(leastMs);
+    enqueue(endpoint, isFree);
+  }
+
+  private void enqueue(Endpoint endpoint, boolean isFree) {
+    latest = new Attempt(this, window, endpoint, isFree);
+    attempts.add(latest);
+    wakeAt(pacing.moveAt());
+    latest.lane.add(latest);
+  }
+
+  private Endpoint nextEndpoint() {
+    Endpoints endpoints = transport.endpoints;
+    return endpoints
+        .best(
+            e ->
+                !history.excludes(e)
+                    && attempts.stream().noneMatch(open -> open.lane.endpoint == e))
+        .orElseGet(endpoints::best);
+  }
+
+  private void drop(Attempt attempt) {
+    attempt.discard();
+    attempts.remove(attempt);
+  }
+
+  private void wakeAt(Moment time) {
+    nextAt = time;
+    transport.calls.wakeBy(time);
+  }
+
+  private void conclude(Attempt attempt, Reply reply) {
+    if (reply.failure() == null || reply.failure().isDecision()) {
+      transport.budget.recordSuccess();
+      if (operation != null && attempt.window == window) {
+        operation.answered();
+      }
+    }
+    attempts.forEach(Attempt::discard);
+    finish(history.interpret(reply));
   }
 
   private void finish(Reply reply) {
-    if (isOver) {
-      return;
+    if (transport.calls.remove(this)) {
+      if (operation != null) {
+        operation.end();
+      }
+      done.accept(reply);
     }
-    isOver = true;
-    if (next != null) {
-      next.cancel();
-    }
-    if (timeout != null) {
-      timeout.cancel();
-    }
-    attempts.forEach(Attempt::stop);
-    if (operation != null) {
-      operation.end();
-    }
-    transport.calls.remove(this);
-    done.accept(reply);
   }
 }

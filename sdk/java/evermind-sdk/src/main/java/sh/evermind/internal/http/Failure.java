@@ -1,6 +1,9 @@
 package sh.evermind.internal.http;
 
 import java.net.ConnectException;
+import java.net.NoRouteToHostException;
+import java.net.UnknownHostException;
+import java.time.Duration;
 import java.util.Set;
 import javax.net.ssl.SSLException;
 import sh.evermind.errors.AuthenticationException;
@@ -23,27 +26,31 @@ import sh.evermind.errors.UnavailableException;
  * @param status the HTTP status, or 0 without a response
  */
 public record Failure(
-    String code, String message, int status, double retryAfterMs, Throwable cause) {
+    String code, String message, int status, Duration retryAfter, Throwable cause) {
   public static final Failure CANCELLED = of("cancelled", "the call was cancelled");
   public static final Failure CLOSED = of("client_closed", "the client was closed");
 
   /** A release found the lock gone, after an earlier attempt that probably released it. */
   public static final Failure ALREADY_RELEASED =
-      new Failure("already_released", "the lock was no longer held", 404, 0, null);
+      new Failure("already_released", "the lock was no longer held", 404, Duration.ZERO, null);
 
   public static final Failure NOT_UNDERSTOOD =
-      new Failure("not_understood", "the response is not from an Evermind node", 200, 0, null);
-  static final Failure UNANSWERED = of("unreachable", "no node answered in time");
+      new Failure(
+          "not_understood", "the response is not from an Evermind node", 200, Duration.ZERO, null);
+  public static final Failure UNANSWERED =
+      of(
+          "unreachable",
+          "no node answered in time; hint: check the cluster, or raise Builder.timeout");
 
   private static final Set<String> UNAVAILABLE =
       Set.of("no_leader", "no_cluster", "not_ready", "restoring", "stopping", "wrong_cluster");
 
   public static Failure of(String code, String message) {
-    return new Failure(code, message, 0, 0, null);
+    return new Failure(code, message, 0, Duration.ZERO, null);
   }
 
   public Failure withMessage(String text) {
-    return new Failure(code, text, status, retryAfterMs, cause);
+    return new Failure(code, text, status, retryAfter, cause);
   }
 
   public boolean is(String other) {
@@ -60,13 +67,26 @@ public record Failure(
     return status < 400 || status >= 500 || status == 408 || status == 421 || status == 429;
   }
 
+  /** Returns true if the uuid may hold the lock. A refusal by a proxy says nothing about that. */
+  public boolean mayLeaveGrant() {
+    return isUnsure() || isForeign();
+  }
+
+  /** Returns true if the lock rules refused the operation. Other refusals happen before that. */
+  public boolean isDecision() {
+    return !isForeign() && (status == 404 || status == 409 || status == 423);
+  }
+
   /** Returns true if this request had no effect. A proxy's 503 does not prove that. */
   public boolean hadNoEffect() {
     return status == 429 || UNAVAILABLE.contains(code) || is("internal") || wasNeverSent();
   }
 
   boolean wasNeverSent() {
-    return cause instanceof ConnectException || isUntrusted();
+    return cause instanceof ConnectException
+        || cause instanceof NoRouteToHostException
+        || cause instanceof UnknownHostException
+        || isUntrusted();
   }
 
   /** Returns true if the peer has an invalid certificate, or does not use TLS. */
@@ -128,7 +148,10 @@ public record Failure(
       case "invalid_request", "body_too_large", "unsupported_media_type", "idempotency_mismatch" ->
           new InvalidRequestException(message, code, status, cause);
       default ->
-          UNAVAILABLE.contains(code) || is("unreachable") || code.startsWith("http_5")
+          UNAVAILABLE.contains(code)
+                  || is("unreachable")
+                  || is("http_408")
+                  || code.startsWith("http_5")
               ? new UnavailableException(message, code, status, cause)
               : new EvermindException(message, code, status, cause);
     };

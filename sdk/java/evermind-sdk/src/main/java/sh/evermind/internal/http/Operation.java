@@ -19,9 +19,9 @@ final class Operation {
     this.ids = ids;
     this.call = call;
     // The previous part of a long wait holds the queue position until the next has arrived.
-    count = call.windowMs > call.windowMaxMs ? 2 : 1;
+    count = call.wait.compareTo(call.windowMax) > 0 ? 2 : 1;
     ClientId preferred = call.predecessor == null ? null : call.predecessor.clientId;
-    call.clientId = preferred != null && preferred.hasRoomFor(count) ? preferred : choose();
+    call.clientId = preferred != null  ? preferred : choose();
     renew();
   }
 
@@ -47,7 +47,7 @@ final class Operation {
     call.clientId.markKnown();
   }
 
-  /** Continues under another id, because the cluster has dropped this one. */
+  /** Continues under another id, because the cluster has dropped this one or a clone uses it. */
   void restart() {
     // With `open`, the other operations of this id could be applied a second time.
     call.clientId.markKnown();

@@ -2,6 +2,9 @@ package sh.evermind.internal.http;
 
 import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
+import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Moment;
 
 /**
  * The outcome of a request or a call.
@@ -16,7 +19,7 @@ public record Reply(Object json, Failure failure, Moment sent) {
   }
 
   /** Interprets a response, or the result of an operation in a batch. */
-  static Reply of(int status, Object json, double retryAfterMs, Secrets secrets) {
+  static Reply of(int status, Object json, Duration retryAfter, Secrets secrets) {
     Failure failure = null;
     if (json instanceof JsonObject body && body.get("code") instanceof String code) {
       String message = body.getString("message", body.getString("detail", code));
@@ -28,11 +31,11 @@ public record Reply(Object json, Failure failure, Moment sent) {
         holder.replaceAll((name, value) -> value instanceof String s ? secrets.redact(s) : value);
       }
       failure =
-          new Failure(secrets.redact(code), secrets.redact(message), status, retryAfterMs, null);
+          new Failure(secrets.redact(code), secrets.redact(message), status, retryAfter, null);
     } else if (status / 100 != 2) {
       String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";
       String message = "HTTP " + status + " without an Evermind error" + hint;
-      failure = new Failure("http_" + status, message, status, retryAfterMs, null);
+      failure = new Failure("http_" + status, message, status, retryAfter, null);
     } else if (!(json instanceof JsonObject || json instanceof JsonArray || status == 204)) {
       failure = Failure.NOT_UNDERSTOOD;
     }
@@ -42,6 +45,16 @@ public record Reply(Object json, Failure failure, Moment sent) {
   /** Returns the body, which is empty unless the response had a JSON object. */
   public JsonObject body() {
     return json instanceof JsonObject body ? body : new JsonObject();
+  }
+
+  /** Returns a field that has ms, or zero if it is missing. */
+  public Duration time(String name) {
+    return Durations.ofMillis(body().getDouble(name));
+  }
+
+  /** Returns the HTTP status of a failure, 0 without a response, or 200 for any success. */
+  int status() {
+    return failure == null ? 200 : failure.status();
   }
 
   public boolean failedWith(String code) {
@@ -68,7 +81,7 @@ public record Reply(Object json, Failure failure, Moment sent) {
 
   /** Returns the local deadline of the lease or session that this reply reports. */
   public Moment deadline() {
-    return sent.deadline(body().getDouble("waited") + body().getDouble("expiresIn"));
+    return sent.deadline(time("waited").plus(time("expiresIn")));
   }
 
   /**

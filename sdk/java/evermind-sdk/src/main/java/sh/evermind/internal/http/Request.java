@@ -1,16 +1,17 @@
 package sh.evermind.internal.http;
 
 /**
- * One HTTP request to one endpoint.
+ * The content of an HTTP request, or of an operation in a batch.
  *
  * @param body the JSON of a POST, or null for a GET
  * @param client the header {@code Evermind-Client}, or null
  * @param operation the header {@code Evermind-Operation}, or null
+ * @param traceparent the header {@code traceparent}, or null
  */
-record Request(String endpoint, String path, String body, String client, String operation) {
+record Request(String path, String body, String client, String operation, String traceparent) {
   @Override
   public String toString() {
     // The other fields have secrets.
-    return endpoint + path;
+    return path;
   }
 }

@@ -2,138 +2,145 @@ package sh.evermind.internal.http;
 
 import com.grack.nanojson.JsonParser;
 import com.grack.nanojson.JsonParserException;
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.net.URI;
-import java.net.http.HttpHeaders;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
+import java.net.UnknownHostException;
 import java.nio.charset.StandardCharsets;
 import java.security.cert.CertificateException;
-import java.util.Optional;
-import java.util.concurrent.FutureTask;
-import java.util.function.Consumer;
+import java.time.Duration;
+import java.util.Objects;
 import javax.net.ssl.SSLContext;
+import org.apache.hc.core5.http.ClassicHttpRequest;
+import org.apache.hc.core5.http.HttpException;
+import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
+import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
+import sh.evermind.internal.runtime.Durations;
 
 /**
- * Sends each request once, and only to the client's cluster or one of its successors
+ * Sends requests with the client's credentials, and only to its cluster or a successor
  * (docs/reference/clients.md).
  */
-final class Sender {
-  private static final int RESPONSE_BYTES_MAX = 8 << 20;
+public final class Sender {
+  private static final String USER_AGENT = "evermind-java/0.2.0";
 
-  final Secrets secrets;
-  private final Loop loop;
-  private final OwnedHttpClient http;
-  private final String authorization;
-  private String clusterId;
+  private final Reloadable<String> apiKey;
+  private final Reloadable<SSLContext> tls;
+  private volatile String clusterId;
 
-  /** Creates a sender. The API key and the TLS context may be null. */
-  Sender(Loop loop, String apiKey, SSLContext tls) {
-    this.loop = loop;
-    authorization = apiKey == null ? null : "Bearer " + apiKey;
-    secrets = new Secrets(apiKey);
-    http = new OwnedHttpClient(tls, loop.workers());
+  /** The outcome of a request, whose cluster is not yet checked. The response may be null. */
+  record Result(Reply reply, Connection.Response response, Secrets secrets) {}
+
+  /** Creates a sender. The values of the API key and the TLS context may be null. */
+  public Sender(Reloadable<String> apiKey, Reloadable<SSLContext> tls) {
+    this.apiKey = apiKey;
+    this.tls = tls;
   }
 
-  /**
-   * Starts a request, and returns the task that cancels it. A reply may still arrive afterwards.
-   */
-  Runnable send(Request request, Consumer<Reply> done) {
-    String cluster = clusterId;
-    // `sendAsync` would complete in the common pool, which starts a thread for each response on
-    // small machines, and which outlives the client.
-    FutureTask<Void> task = new FutureTask<>(() -> exchange(request, cluster, done), null);
-    if (!loop.offload(task)) {
-      Failure failure = Failure.of("unreachable", "failed to start a thread for the request");
-      loop.execute(() -> done.accept(Reply.failed(failure)));
-    }
-    return () -> task.cancel(true);
+  /** Blocks outside the monitor. Repeats the request once if it failed with an outdated file. */
+  Result send(Connection connection, Request request) {
+    String key = apiKey.get();
+    SSLContext context = tls.get();
+    Result result = send(connection, request, key, context);
+    boolean isOutdated =
+        (result.reply.status() == 401 && !Objects.equals(apiKey.reload(), key))
+            || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
+    return isOutdated ? send(connection, request, apiKey.get(), tls.get()) : result;
   }
 
-  void close() {
-    http.close();
-  }
-
-  /** Runs in a worker. */
-  private void exchange(Request request, String cluster, Consumer<Reply> done) {
-    Body body = new Body();
-    try {
-      var handler = HttpResponse.BodyHandlers.ofByteArrayConsumer(body);
-      var response = http.client.send(build(request, cluster), handler);
-      HttpHeaders headers = response.headers();
-      double retryAfterMs = 1e3 * number(headers.firstValue("retry-after").orElse(""));
-      Reply reply = Reply.of(response.statusCode(), body.parse(), retryAfterMs, secrets);
-      loop.execute(() -> done.accept(checkCluster(response, reply)));
-    } catch (IOException | InterruptedException | RuntimeException e) {
-      Failure failure = body.isTooLarge ? Failure.NOT_UNDERSTOOD : failure(request, e);
-      loop.execute(() -> done.accept(Reply.failed(failure)));
-    }
-  }
-
-  private HttpRequest build(Request request, String cluster) {
-    var builder = HttpRequest.newBuilder(URI.create(request.endpoint() + request.path()));
-    if (request.body() != null) {
-      builder.header("Content-Type", "application/json");
-      builder.POST(
-          HttpRequest.BodyPublishers.ofByteArray(request.body().getBytes(StandardCharsets.UTF_8)));
-    }
-    if (authorization != null) {
-      builder.header("Authorization", authorization);
-    }
-    if (cluster != null) {
-      builder.header("Evermind-Cluster", cluster);
-    }
-    if (request.client() != null) {
-      builder.header("Evermind-Client", request.client());
-      builder.header("Evermind-Operation", request.operation());
-    }
-    return builder.build();
-  }
-
-  private Reply checkCluster(HttpResponse<?> response, Reply reply) {
-    String identity = response.headers().firstValue("evermind-cluster").orElse("");
+  /** Returns the reply, unless it is from a cluster that the client has left. */
+  Reply checkCluster(Result result) {
+    Reply reply = result.reply;
+    String identity = result.response == null ? "" : result.response.header("evermind-cluster");
     int slash = identity.indexOf('/');
     if (slash <= 0) {
       return reply;
     }
     String id = identity.substring(0, slash);
     // All ids have the same length, so only a whole id can match.
-    String ancestors = response.headers().firstValue("evermind-ancestors").orElse("");
+    String ancestors = result.response.header("evermind-ancestors");
     if (clusterId != null && !id.equals(clusterId) && !ancestors.contains(clusterId)) {
       // Unless it was refused, the request was sent before the client moved to its cluster.
       return reply.failedWith("wrong_cluster")
           ? reply
           : Reply.failed(Failure.of("unreachable", "the response is from another cluster"));
     }
-    long firstToken = number(identity.substring(slash + 1));
-    if (response.statusCode() != 401 && (clusterId != null || firstToken > 0)) {
+    if (reply.status() != 401 && (clusterId != null || number(identity.substring(slash + 1)) > 0)) {
       clusterId = id;
     }
     return reply;
   }
 
-  private Failure failure(Request request, Exception thrown) {
-    Exception error =
-        secrets.areIn(thrown) ? new IOException(secrets.redact(thrown.toString())) : thrown;
+  /** Explains the failure to reach a node. */
+  static Failure failure(URI url, Exception error) {
     for (Throwable cause = error; cause != null; cause = cause.getCause()) {
       if (cause instanceof CertificateException) {
         String message =
             "the certificate of %s is not trusted: %s; hint: check the host name and EVERMIND_CA_FILE"
-                .formatted(request.endpoint(), cause.getMessage());
-        return new Failure("untrusted_certificate", message, 0, 0, error);
+                .formatted(url, cause.getMessage());
+        return new Failure("untrusted_certificate", message, 0, Duration.ZERO, error);
       }
     }
-    String why =
-        error instanceof ConnectException
-            ? "failed to connect; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
-            : error.toString();
-    if (Failure.isPlaintext(error)) {
+    String why = error.toString();
+    if (error instanceof ConnectException) {
+      why =
+          "failed to connect; hint: check that the cluster is running, and check EVERMIND_BASE_URL";
+    } else if (error instanceof UnknownHostException) {
+      why = "the DNS lookup failed; hint: check EVERMIND_BASE_URL";
+    } else if (Failure.isPlaintext(error)) {
       why = "the response is not TLS; hint: if the cluster does not use TLS, use http://";
     }
-    String message = "no node answered: " + request.endpoint() + ": " + why;
-    return new Failure("unreachable", message, 0, 0, error);
+    return new Failure(
+        "unreachable", "no node answered: " + url + ": " + why, 0, Duration.ZERO, error);
+  }
+
+  private Result send(Connection connection, Request request, String key, SSLContext context) {
+    Secrets secrets = new Secrets(key);
+    try {
+      var response = connection.send(build(connection.route, request, key), context);
+      Duration retryAfter = Durations.ofMillis(1e3 * number(response.header("retry-after")));
+      Reply reply =
+          Reply.of(response.head().getCode(), parse(response.body()), retryAfter, secrets);
+      return new Result(reply, response, secrets);
+    } catch (IOException | HttpException | RuntimeException e) {
+      Exception error = secrets.areIn(e) ? new IOException(secrets.redact(e.toString())) : e;
+      return new Result(Reply.failed(failure(connection.route.url(), error)), null, secrets);
+    }
+  }
+
+  private ClassicHttpRequest build(Route route, Request request, String key) {
+    String method = request.body() == null ? "GET" : "POST";
+    var http = new BasicClassicHttpRequest(method, null, route.target(request.path()));
+    http.addHeader("Host", route.url().getRawAuthority());
+    http.addHeader("User-Agent", USER_AGENT);
+    addIfPresent(http, "Authorization", key == null ? null : "Bearer " + key);
+    addIfPresent(http, "Evermind-Cluster", clusterId);
+    addIfPresent(http, "Evermind-Client", request.client());
+    addIfPresent(http, "Evermind-Operation", request.operation());
+    addIfPresent(http, "traceparent", request.traceparent());
+    if (request.body() != null) {
+      byte[] body = request.body().getBytes(StandardCharsets.UTF_8);
+      http.addHeader("Content-Type", "application/json");
+      http.addHeader("Content-Length", body.length);
+      http.setEntity(new ByteArrayEntity(body, null));
+    }
+    return http;
+  }
+
+  private static void addIfPresent(ClassicHttpRequest request, String name, String value) {
+    if (value != null) {
+      request.addHeader(name, value);
+    }
+  }
+
+  /** Returns the JSON value, or null. */
+  private static Object parse(byte[] body) {
+    try {
+      return JsonParser.any().from(new String(body, StandardCharsets.UTF_8));
+    } catch (JsonParserException | StackOverflowError e) {
+      // The parser is recursive, and does not limit the nesting.
+      return null;
+    }
   }
 
   /** Parses a number that is not negative, or returns 0. */
@@ -142,31 +149,6 @@ final class Sender {
       return text.isEmpty() ? 0 : Math.max(0, Long.parseLong(text));
     } catch (NumberFormatException e) {
       return 0;
-    }
-  }
-
-  /** Collects a response of bounded size. */
-  private static final class Body implements Consumer<Optional<byte[]>> {
-    private final ByteArrayOutputStream bytes = new ByteArrayOutputStream();
-    private volatile boolean isTooLarge;
-
-    @Override
-    public void accept(Optional<byte[]> chunk) {
-      chunk.ifPresent(bytes::writeBytes);
-      if (bytes.size() > RESPONSE_BYTES_MAX) {
-        isTooLarge = true;
-        throw new IllegalStateException("the response is too large");
-      }
-    }
-
-    /** Returns the JSON value, or null. */
-    Object parse() {
-      try {
-        return JsonParser.any().from(bytes.toString(StandardCharsets.UTF_8));
-      } catch (JsonParserException | StackOverflowError e) {
-        // The parser is recursive, and does not limit the nesting.
-        return null;
-      }
     }
   }
 }

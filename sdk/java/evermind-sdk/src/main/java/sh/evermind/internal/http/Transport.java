@@ -1,36 +1,46 @@
 package sh.evermind.internal.http;
 
+import java.net.URI;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collection;
-import java.util.HashMap;
-import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Map;
-import java.util.Set;
 import java.util.function.Consumer;
-import javax.net.ssl.SSLContext;
+import sh.evermind.events.Telemetry;
+import sh.evermind.internal.runtime.Monitor;
+import sh.evermind.internal.runtime.Reporter;
+import sh.evermind.internal.runtime.TimerGroup;
 
 /** Sends calls to the nodes of one cluster until one of them answers. */
 public final class Transport {
-  public final Loop loop = new Loop();
-  final Endpoints endpoints;
-  final Set<Failover> calls = new HashSet<>();
-  private final Sender sender;
-  private final Collection<ClientId> ids = new LinkedHashSet<>();
-  private final Map<String, Map<String, Lane>> lanes = new HashMap<>();
-  private final Map<String, Double> batchesPausedUntil = new HashMap<>();
-  private boolean refusesCalls;
-  private boolean refusesCleanUps;
+  public final Monitor monitor = new Monitor();
+  public final Reporter reporter;
 
-  /** Creates a transport. The API key and the TLS context may be null. */
-  public Transport(List<String> urls, String apiKey, SSLContext tls) {
-    endpoints = new Endpoints(urls);
-    try {
-      sender = new Sender(loop, apiKey, tls);
-    } catch (RuntimeException e) {
-      loop.stop();
-      throw e;
-    }
+  /** The time that a call may take beyond its wait. */
+  public final Duration timeout;
+
+  final Sender sender;
+  final RetryBudget budget = new RetryBudget();
+  final TimerGroup<Failover> calls = new TimerGroup<>(monitor);
+  final TimerGroup<Exchange> exchanges = new TimerGroup<>(monitor);
+
+  /** The lanes whose queue waits for a worker or a token. */
+  final TimerGroup<Lane> blockedLanes = new TimerGroup<>(monitor);
+
+  Endpoints endpoints;
+  private final List<URI> urls;
+  private final Collection<ClientId> ids = new LinkedHashSet<>();
+  private boolean isClosing;
+  private boolean isClosed;
+
+  /** Creates a transport, which starts no thread before its first call. The hook may be null. */
+  public Transport(List<String> urls, Sender sender, Duration timeout, Telemetry telemetry) {
+    this.urls = urls.stream().map(URI::create).distinct().toList();
+    this.sender = sender;
+    this.timeout = timeout;
+    reporter = new Reporter(monitor.pools, telemetry);
+    endpoints = new Endpoints(this, this.urls);
   }
 
   /**
@@ -38,13 +48,17 @@ public final class Transport {
    * a cancellation, and at once if the client is closed.
    */
   public Runnable start(Call call, Consumer<Reply> done) {
-    if (call.isCleanUp ? refusesCleanUps : refusesCalls) {
+    if (refuses(call)) {
       done.accept(Reply.failed(Failure.CLOSED));
       return () -> {};
     }
-    Operation operation = call.isNumbered() ? new Operation(ids, call) : null;
+    if (call.deadline == null) {
+      call.deadline = call.created.plus(call.wait).plus(timeout);
+    }
+    // Two clones of this process would send the same request, and get the same session.
+    Collection<ClientId> usable = call.path.equals(Call.OPEN_SESSION) ? new ArrayList<>() : ids;
+    Operation operation = call.isNumbered() ? new Operation(usable, call) : null;
     Failover failover = new Failover(this, call, operation, done);
-    calls.add(failover);
     failover.start();
     return () -> failover.abort(Failure.CANCELLED);
   }
@@ -55,35 +69,43 @@ public final class Transport {
   }
 
   public boolean isIdle() {
-    return calls.isEmpty();
+    return calls.size() == 0;
   }
 
-  /** Fails the calls in progress and all later calls, optionally except for clean-ups. */
-  public void refuse(boolean alsoCleanUps) {
-    refusesCalls = true;
-    refusesCleanUps = alsoCleanUps;
-    for (Failover failover : List.copyOf(calls)) {
-      if (alsoCleanUps || !failover.call.isCleanUp) {
+  /** Fails the calls in progress, and replaces the state that a fault may have damaged. */
+  public void reset(Failure failure) {
+    disconnect();
+    endpoints = new Endpoints(this, urls);
+    ids.clear();
+    calls.snapshot().forEach(failover -> failover.abort(failure));
+    calls.restart();
+    exchanges.restart();
+    blockedLanes.restart();
+  }
+
+  /** Fails the calls in progress and all later calls, except for releases. */
+  public void beginClose() {
+    isClosing = true;
+    for (Failover failover : calls.snapshot()) {
+      if (refuses(failover.call)) {
         failover.abort(Failure.CLOSED);
       }
     }
   }
 
-  /** Closes the connections, and waits for all threads. The loop's thread must not call this. */
-  public void stop() {
-    sender.close();
-    loop.stop();
+  /** Fails all calls, and closes the connections. */
+  public void close() {
+    isClosed = true;
+    beginClose();
+    disconnect();
   }
 
-  void send(Attempt attempt) {
-    Request request = attempt.request;
-    if (!Lane.OPERATIONS.containsKey(request.path())) {
-      attempt.cancel = sender.send(request, attempt::complete);
-    } else {
-      lanes
-          .computeIfAbsent(request.endpoint(), endpoint -> new HashMap<>())
-          .computeIfAbsent(request.path(), path -> new Lane(loop, sender, batchesPausedUntil))
-          .add(attempt);
-    }
+  private boolean refuses(Call call) {
+    return isClosed || (isClosing && call.lane() != Lane.Kind.RELEASES);
+  }
+
+  private void disconnect() {
+    exchanges.snapshot().forEach(Exchange::close);
+    endpoints.retire();
   }
 }

@@ -1,37 +1,45 @@
 package sh.evermind.internal.http;
 
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.min;
+
+import java.time.Duration;
+import sh.evermind.internal.runtime.Moment;
+
 /**
- * The part of a wait that one operation covers.
+ * The part of a wait that one operation covers. Each operation of a call has its own object.
  *
- * @param body the body of the acquire, with the fields that make it wait for this part
+ * @param body the body of the request, with the fields that make an acquire wait for this part
+ * @param waits false if the node responds at once
  * @param end the earliest moment at which the server can end this part; null for the last part
  */
-record Window(String body, Moment end) {
-  private static final double RENEW_BEFORE_MS = 40_000;
+record Window(String body, boolean waits, Moment end) {
+  private static final Duration RENEW_BEFORE = Duration.ofSeconds(40);
 
   /** The longest retry delay that the server allows. Fewer retries use less licence quota. */
   private static final double RETRY_DELAY_MAX_MS = 60_000;
 
-  /** Returns the next part of a call that may wait for {@code restMs} more. */
-  static Window next(Call call, double restMs) {
-    if (call.windowMaxMs == 0) {
-      return new Window(call.body, null);
+  /** Returns the next part of a call that may wait for {@code rest} more. */
+  static Window next(Call call, Duration rest) {
+    if (call.windowMax.isZero()) {
+      return new Window(call.body, call.isPoll(), null);
     }
-    double span = Math.max(0, Math.min(restMs, call.windowMaxMs));
-    long attempts = (long) Math.ceil(span / RETRY_DELAY_MAX_MS);
-    long delay = attempts == 0 ? 0 : (long) Math.ceil(span / attempts);
+    Duration span = min(rest, call.windowMax);
+    double spanMs = span.toNanos() / 1e6;
+    long attempts = (long) Math.ceil(spanMs / RETRY_DELAY_MAX_MS);
+    long delay = attempts == 0 ? 0 : (long) Math.ceil(spanMs / attempts);
     String fields = "{\"retryAttempts\":" + attempts + ",\"retryDelay\":" + delay + ",";
-    Moment end = restMs > span ? Moment.now().deadline(span) : null;
-    return new Window(fields + call.body.substring(1), end);
+    Moment end = span.equals(rest) ? null : Moment.now().deadline(span);
+    return new Window(fields + call.body.substring(1), attempts > 0, end);
   }
 
   /** Returns true if it is time to send the next part. */
   boolean isDue() {
-    return end != null && end.leftMs() <= RENEW_BEFORE_MS;
+    return end != null && end.certainAt(Moment.now()).compareTo(RENEW_BEFORE) <= 0;
   }
 
   /** Returns true if the part timed out before its renewal, because the process was paused. */
   boolean hasLapsed() {
-    return end != null && end.leftMs() <= 0;
+    return end != null && end.certainAt(Moment.now()).isZero();
   }
 }

@@ -1,7 +1,9 @@
 /**
  * Sends calls to a cluster: numbered operations, retries, failover and batches. Not public API.
  *
- * <p>All mutable state belongs to the thread of the client's {@link Loop}, so it needs no locks.
- * Times are ms of the monotonic clock, as doubles, so that an unlimited wait is infinity.
+ * <p>The {@code Failover} of a {@code Call} makes {@code Attempt}s. Each queues in a {@code Lane}
+ * of an {@code Endpoint}, whose threads send one or more attempts as an {@code Exchange}.
+ *
+ * <p>The client's {@code Monitor} guards all state, unless a comment says otherwise.
  */
 package sh.evermind.internal.http;

@@ -1,83 +1,162 @@
 package sh.evermind.internal.lease;
 
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BiFunction;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
+import sh.evermind.events.Telemetry;
+import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Entropy;
+import sh.evermind.internal.runtime.Moment;
 
 /** One acquire. It releases its own uuid if it fails in a way that may have left a grant. */
 public final class Acquisition {
   /** The server's limits on one wait. */
-  private static final double WINDOW_MAX_MS = 600_000;
+  private static final Duration WINDOW_MAX = Duration.ofMinutes(10);
 
-  private static final double MULTI_KEY_WINDOW_MAX_MS = 60_000;
-  private static final double RELEASE_AGAIN_MS = 500;
+  private static final Duration MULTI_KEY_WINDOW_MAX = Duration.ofMinutes(1);
+  private static final long DEFAULT_LEASE_MS = 10_000;
+  private static final Duration LEASE_MAX = Duration.ofDays(1);
 
-  /** The keys, with the client's prefix. */
+  /** A frozen node cannot deliver a grant, and an election has no leader meanwhile. */
+  private static final Duration CANDIDATE_SUCCESSOR = Duration.ofSeconds(4);
+
+  /** The ways to keep a grant. */
+  public enum Kind {
+    PLAIN,
+    RENEWED,
+    CANDIDATE
+  }
+
+  /**
+   * The caller's request.
+   *
+   * @param keys the keys, without the client's prefix
+   * @param uuid the caller's uuid, or null
+   */
+  public record Terms(
+      List<String> keys, Map<String, Object> fields, Duration maxWait, String uuid) {}
+
+  /** The keys, without the client's prefix. */
   public final List<String> keys;
 
   public final String uuid;
-  final Core core;
+  public final Core core;
 
   /** The lock's session, or null. */
   final KeptSession session;
 
+  final Moment waitEnd;
+
   /** The moment before the latest call. Earlier calls were refused. */
   Moment started;
 
-  final Thread acquirer = Thread.currentThread();
+  /** The thread that waits for the lock, or null for a future. */
+  Thread acquirer = Thread.currentThread();
+
+  /** True if the caller has got an error, so that a grant would have no holder. */
+  volatile boolean isAbandoned;
+
+  private final Moment created = Moment.now();
+  private final Kind kind;
   private final boolean ownsUuid;
   private final JsonObject body;
-  private final double waitMs;
+  private final Duration wait;
+  private final Telemetry.Acquire span;
+  private final String traceparent;
   private Call call;
   private Hold hold;
 
-  /**
-   * Prepares the request, in the application's thread.
-   *
-   * @param uuid the caller's uuid, or null
-   * @param isRenewed true for a lock that renews itself, whose uuid is always made unique
-   */
-  public Acquisition(
-      Core core,
-      KeptSession session,
-      List<String> keys,
-      Map<String, Object> fields,
-      double waitMs,
-      String uuid,
-      boolean isRenewed) {
+  /** Prepares the request, in the application's thread. */
+  public Acquisition(Core core, KeptSession session, Terms terms, Kind kind) {
     this.core = core;
     this.session = session;
-    this.keys = keys;
-    this.waitMs = waitMs;
-    ownsUuid = uuid == null || isRenewed;
-    this.uuid = ownsUuid ? (uuid == null ? "" : uuid + ".") + UUID.randomUUID() : uuid;
-    body = new JsonObject(fields);
-    body.put("uuid", this.uuid);
-    boolean isMultiKey = keys.size() > 1;
-    body.put(isMultiKey ? "keys" : "key", isMultiKey ? keys : keys.get(0));
+    this.kind = kind;
+    keys = terms.keys;
+    wait = terms.maxWait;
+    waitEnd = created.plus(wait);
+    ownsUuid = terms.uuid == null || kind != Kind.PLAIN;
+    uuid = ownsUuid ? (terms.uuid == null ? "" : terms.uuid + ".") + Entropy.uuid() : terms.uuid;
+    body = new JsonObject(terms.fields);
+    body.put("uuid", uuid);
+    if (keys.size() > 1) {
+      body.put("keys", keys.stream().map(key -> Arguments.key(core.prefix, key)).toList());
+    } else {
+      body.put("key", Arguments.key(core.prefix, keys.get(0)));
+    }
     if (session != null) {
       body.put("session", session.id);
     } else if (core.owner != null) {
       body.putIfAbsent("owner", core.owner);
     }
+    span = core.reporter.ask(hook -> hook.acquireStarted(keys.get(0)));
+    traceparent =
+        core.reporter.traceparent(
+            hook -> span == null ? hook.traceparent() : span.traceparent().or(hook::traceparent));
   }
 
-  /** Starts the acquire, and returns the task that cancels it. */
-  public Runnable start(Consumer<Reply> done) {
-    return waitMs > 0 ? Waiter.start(this, waitMs, done) : send(0, done);
+  /** Acquires in an application thread. An interrupt cancels the acquire. */
+  public <T> T await(BiFunction<Acquisition, Reply, T> result) throws InterruptedException {
+    if (Thread.interrupted()) {
+      report(Failure.CANCELLED);
+      throw new InterruptedException();
+    }
+    try {
+      return result.apply(this, core.callers.await(this::start));
+    } catch (Throwable e) {
+      isAbandoned = true;
+      throw e;
+    }
+  }
+
+  /** Acquires in an application thread, and preserves its interrupt status. */
+  public <T> T awaitUninterruptibly(BiFunction<Acquisition, Reply, T> result) {
+    return handOver(() -> result.apply(this, core.callers.awaitUninterruptibly(this::start)));
+  }
+
+  /** Starts the acquire from an application thread. A grant that is not delivered is released. */
+  public <T> CompletableFuture<T> submit(BiFunction<Acquisition, Reply, T> result) {
+    acquirer = null;
+    return core.callers.submit(
+        this::start, reply -> handOver(() -> result.apply(this, reply)), this::cleanUp);
+  }
+
+  /** Returns the held lock after a success, unless the acquire is plain. */
+  public Hold hold() {
+    return hold;
+  }
+
+  /** Starts the release of the grant. */
+  public Release release(Duration after, String trace) {
+    core.plainGrants.remove(uuid);
+    // The caller may have extended a plain grant, and may use its own uuid again.
+    Duration plain = ownsUuid ? LEASE_MAX : Duration.ZERO;
+    Duration lease = kind == Kind.PLAIN ? plain : lease();
+    return Release.start(core, () -> releaseCall(after).traced(trace), keys.get(0), lease, session);
+  }
+
+  @Override
+  public String toString() {
+    return "the lock \"" + keys.get(0) + '"';
   }
 
   /** Sends a call that waits in the cluster for this time, and returns the task that cancels it. */
-  Runnable send(double windowMs, Consumer<Reply> done) {
+  Runnable send(Duration window, Consumer<Reply> done) {
     started = Moment.now();
-    call = Call.post(Call.ACQUIRE, body);
-    call.waitFor(windowMs, keys.size() > 1 ? MULTI_KEY_WINDOW_MAX_MS : WINDOW_MAX_MS);
+    call = Call.post(Call.ACQUIRE, body).traced(traceparent);
+    call.waitFor(window, keys.size() > 1 ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
+    call.until(waitEnd.plus(core.transport.timeout));
+    if (kind == Kind.CANDIDATE) {
+      call.successorAfter(CANDIDATE_SUCCESSOR);
+    }
     if (!ownsUuid) {
       // That uuid may have held the lock before, so the client must not release it after a
       // cancellation. The server can tell, and does so if the connection closes.
@@ -86,60 +165,66 @@ public final class Acquisition {
     return core.transport.start(call, reply -> done.accept(conclude(reply)));
   }
 
-  /** Like {@link #start}, and keeps the grant alive as {@link #hold()}. */
-  public Runnable startAndKeep(Consumer<Reply> done) {
+  Runnable downgrade(Consumer<Reply> done) {
+    body.put("mode", "shared");
+    call = Call.post(Call.ACQUIRE, body).waitFor(Duration.ZERO, WINDOW_MAX);
+    return core.transport.start(call, reply -> done.accept(reply.requireNumbers("fencingToken")));
+  }
+
+  private Runnable start(Consumer<Reply> done) {
     int gaps = session == null ? 0 : session.gaps();
-    return start(
+    Consumer<Reply> keep =
         reply -> {
-          if (reply.failure() != null) {
-            done.accept(reply);
-            return;
+          Failure failure = reply.failure();
+          if (failure == null && kind != Kind.PLAIN) {
+            hold =
+                session == null ? new LeasedHold(this, reply) : new SessionHold(this, reply, gaps);
+            failure = hold.begin();
+          } else if (failure == null && acquirer != null) {
+            core.plainGrants.add(uuid, acquirer, reply.deadline());
           }
-          hold = session == null ? new LeasedHold(this, reply) : new SessionHold(this, reply, gaps);
-          Failure loss = hold.begin();
-          done.accept(loss == null ? reply : Reply.failed(loss));
-        });
-  }
-
-  /** Returns the held lock to the thread that has awaited {@link #startAndKeep}. */
-  public Hold hold() {
-    return hold;
-  }
-
-  /**
-   * Releases the uuid within 2 s. The lock of a session has no lease that would end it, so its
-   * release is repeated in the background until it is confirmed or the session ends.
-   */
-  void release(long afterMs, Consumer<Reply> done) {
-    Call release = Call.post(Call.RELEASE, releaseBody(keys.get(0), uuid, afterMs)).cleanUp();
-    core.transport.start(
-        hold == null ? release.settling(call) : release,
-        reply -> {
-          if (session != null && reply.failure() != null && mayLeaveGrant(reply.failure())) {
-            core.loop.after(RELEASE_AGAIN_MS, () -> releaseAgain(afterMs));
-          }
-          done.accept(reply);
-        });
-  }
-
-  /** Returns the body of a release. One key is enough for a multi-key grant. */
-  public static JsonObject releaseBody(String key, String uuid, long afterMs) {
-    JsonObject body = new JsonObject(Map.of("key", key, "uuid", uuid));
-    if (afterMs > 0) {
-      body.put("after", afterMs);
+          report(failure);
+          done.accept(failure == null ? reply : Reply.failed(failure));
+        };
+    if (session != null && session.loss.check()) {
+      keep.accept(Reply.failed(session.loss.failure()));
+      return () -> {};
     }
-    return body;
+    return wait.isZero() ? send(wait, keep) : Waiter.start(this, wait, keep);
   }
 
-  /** A refusal by a proxy says nothing about the lock, or about earlier attempts. */
-  private static boolean mayLeaveGrant(Failure failure) {
-    return failure.isUnsure() || failure.isForeign();
-  }
-
-  private void releaseAgain(long afterMs) {
-    if (session.loss.failure() == null) {
-      release(afterMs, reply -> {});
+  private <T> T handOver(Supplier<T> result) {
+    try {
+      return result.get();
+    } catch (Throwable e) {
+      isAbandoned = true;
+      throw e;
     }
+  }
+
+  private void report(Failure failure) {
+    if (span != null) {
+      Duration waited = created.elapsed();
+      core.reporter.emit(hook -> span.ended(waited, failure == null ? "granted" : failure.code()));
+    }
+  }
+
+  private void cleanUp() {
+    if (hold != null) {
+      hold.release();
+    } else if (ownsUuid) {
+      Release.start(core, () -> releaseCall(Duration.ZERO), null, lease(), session);
+    }
+  }
+
+  private Call releaseCall(Duration after) {
+    return Release.call(core.prefix + keys.get(0), uuid, after).settling(call);
+  }
+
+  private Duration lease() {
+    return session == null
+        ? Duration.ofMillis(body.getLong("lease", DEFAULT_LEASE_MS))
+        : Durations.FOREVER;
   }
 
   private Reply conclude(Reply raw) {
@@ -149,13 +234,14 @@ public final class Acquisition {
     Failure failure =
         reply.failure() == null && !isGrant ? Failure.NOT_UNDERSTOOD : reply.failure();
     if (failure == null) {
+      // The operation is decided, so the release has nothing to settle.
+      call = null;
       return reply;
     }
-    if (ownsUuid && mayLeaveGrant(failure) && call.hasStarted()) {
-      Runnable abandon = () -> release(0, ignored -> {});
+    if (call.mayHaveSucceeded(failure)) {
       // A batch stays open for its other calls, so the server does not notice the cancellation.
-      call.onLateSuccess(abandon);
-      abandon.run();
+      call.onLateSuccess(this::cleanUp);
+      cleanUp();
     }
     return Reply.failed(failure.status() == 423 ? named(failure, body) : failure);
   }
@@ -163,7 +249,10 @@ public final class Acquisition {
   /** Adds the lock and its holder to the message of a refusal. */
   private Failure named(Failure failure, JsonObject body) {
     JsonObject holder = body.getObject("holder", new JsonObject());
-    String key = holder.getString("key", String.join(", ", keys));
+    String key =
+        holder.get("key") instanceof String held
+            ? core.withoutPrefix(held)
+            : String.join(", ", keys);
     String by = holder.has("owner") ? ", held by \"" + holder.getString("owner") + '"' : "";
     return failure.withMessage(failure.message() + " (lock \"" + key + '"' + by + ")");
   }

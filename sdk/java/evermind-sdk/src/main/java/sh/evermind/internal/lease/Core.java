@@ -1,180 +1,175 @@
 package sh.evermind.internal.lease;
 
-import java.util.HashSet;
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.scale;
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.scale;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
-import java.util.Set;
-import java.util.concurrent.Semaphore;
-import java.util.function.Consumer;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
 import sh.evermind.internal.http.Transport;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.Monitor;
+import sh.evermind.internal.runtime.Reporter;
+import sh.evermind.internal.runtime.TimerGroup;
 
-/** The state of one client, and the bridge from the application's threads to its loop. */
+/** The state of one client, its recovery from a fault, and its shutdown. */
 public final class Core {
-  /** The time for which closing waits for holders and releases, and its polling interval. */
-  private static final double DRAIN_MAX_MS = 2_000;
+  /** The longest time for which closing waits for holders in other threads. */
+  private static final Duration HOLDERS_MAX = Duration.ofSeconds(2);
 
-  private static final double DRAIN_STEP_MS = 5;
+  private static final Duration CLOSE_POLL = Duration.ofMillis(5);
 
-  public final Loop loop;
+  public final PlainGrants plainGrants = new PlainGrants();
+  public final Callers callers;
+  public final Reporter reporter;
   public final String prefix;
+  public final boolean checksReentry;
 
   /** The default owner label, or null. */
-  public final String owner;
+  final String owner;
 
   final Transport transport;
-  final Set<Hold> holds = new HashSet<>();
-  final Set<KeptSession> sessions = new HashSet<>();
-  final Waiter.Queues waiters = new Waiter.Queues();
-  private boolean isClosed;
+  final Watchdog watchdog;
+  final TimerGroup<Hold> holds;
+  final TimerGroup<KeptSession> sessions;
+  final TimerGroup<Release> releases;
+  Waiter.Queues waiters;
+  private final Monitor monitor;
+  private final AtomicBoolean isClosed = new AtomicBoolean();
 
-  /** Work that starts on the loop, and reports its outcome exactly once. */
-  @FunctionalInterface
-  public interface Task {
-    /** Starts the work, and returns the task that cancels it. */
-    Runnable start(Consumer<Reply> done);
-  }
-
-  public Core(Transport transport, String prefix, String owner) {
+  public Core(Transport transport, String prefix, String owner, boolean checksReentry) {
     this.transport = transport;
     this.prefix = prefix;
     this.owner = owner;
-    loop = transport.loop;
+    this.checksReentry = checksReentry;
+    monitor = transport.monitor;
+    reporter = transport.reporter;
+    callers = new Callers(monitor);
+    holds = new TimerGroup<>(monitor);
+    sessions = new TimerGroup<>(monitor);
+    releases = new TimerGroup<>(monitor);
+    waiters = new Waiter.Queues(monitor);
+    watchdog = new Watchdog(monitor, reporter, this::recover);
+    watchdog.start();
+  }
+
+  /** Returns the task for a call, with the trace context of this application thread. */
+  public Callers.Task task(Call call) {
+    call.traced(reporter.traceparent());
+    return done -> transport.start(call, done);
   }
 
   /** Sends a call from an application thread, and waits for its reply. */
   public Reply call(Call call) throws InterruptedException {
-    return await(done -> transport.start(call, done));
+    return callers.await(task(call));
   }
 
-  /** Runs a task from an application thread. An interrupt cancels the task. */
-  public Reply await(Task task) throws InterruptedException {
-    if (Thread.interrupted()) {
-      throw new InterruptedException();
-    }
-    Pending pending = submit(task);
-    try {
-      pending.finished.acquire();
-      return pending.reply;
-    } catch (InterruptedException e) {
-      // The loop decides whether the reply or the cancellation came first, so no grant is dropped.
-      loop.execute(() -> pending.cancellation.run());
-      Reply reply = pending.join();
-      if (reply.failure() != null) {
-        throw e;
-      }
-      Thread.currentThread().interrupt();
-      return reply;
-    }
-  }
-
-  /** Runs a task from an application thread, and preserves that thread's interrupt status. */
-  public Reply awaitUninterruptibly(Task task) {
-    return submit(task).join();
+  /** Removes the client's prefix from a key of a response. Any thread may call this. */
+  public String withoutPrefix(String key) {
+    return key.startsWith(prefix) ? key.substring(prefix.length()) : key;
   }
 
   /** Closes the client from an application thread. */
   public void close() {
-    Thread closer = Thread.currentThread();
-    synchronized (this) {
-      if (isClosed) {
-        return;
+    if (isClosed.getAndSet(true)) {
+      return;
+    }
+    Moment end = Moment.after(transport.timeout);
+    Moment holdersEnd = Moment.after(min(HOLDERS_MAX, scale(transport.timeout, 2.0 / 3)));
+    List<Hold> held = new ArrayList<>();
+    List<KeptSession> open = new ArrayList<>();
+    try {
+      monitor.enter(
+          () -> {
+            held.addAll(holds.snapshot());
+            open.addAll(sessions.snapshot());
+            beginClose();
+          });
+      await(holdersEnd, () -> areReleased(held));
+      monitor.enter(() -> closeUnused(open, held));
+      await(end, () -> transport.isIdle() && releases.size() == 0);
+    } finally {
+      monitor.enter(
+          () -> {
+            releases.snapshot().forEach(Release::giveUp);
+            transport.close();
+            callers.failAll(Failure.CLOSED);
+          });
+      watchdog.stop();
+      monitor.pools.stop();
+    }
+  }
+
+  private void beginClose() {
+    transport.beginClose();
+    waiters.fail(Failure.CLOSED);
+    for (Hold hold : holds.snapshot()) {
+      if (!hold.isFinished()) {
+        hold.lose(Failure.CLOSED);
       }
-      isClosed = true;
-    }
-    Semaphore drained = new Semaphore(0);
-    loop.execute(() -> drain(closer, drained));
-    drained.acquireUninterruptibly();
-    transport.stop();
-  }
-
-  private Pending submit(Task task) {
-    Pending pending = new Pending(task);
-    if (!loop.execute(pending)) {
-      pending.complete(Reply.failed(Failure.CLOSED));
-    }
-    return pending;
-  }
-
-  private void drain(Thread closer, Semaphore drained) {
-    List<Hold> held = List.copyOf(holds);
-    List<KeptSession> open = List.copyOf(sessions);
-    transport.refuse(false);
-    waiters.close();
-    for (Hold hold : held) {
-      hold.lose(Failure.CLOSED);
       // Another thread may still use the resource. It releases its lock when it has stopped.
-      if (hold.acquirer == closer) {
-        hold.release(0, reply -> {});
+      if (hold.acquisition.acquirer == Thread.currentThread()) {
+        hold.release();
       }
     }
-    open.forEach(session -> session.lose(Failure.CLOSED));
-    Runnable closeSessions =
-        () -> {
-          for (KeptSession session : open) {
-            if (held.stream().noneMatch(hold -> hold.session() == session && !hold.isReleased)) {
-              session.close(reply -> {});
-            }
-          }
-          whenIdle(
-              List.of(),
-              Moment.millis() + DRAIN_MAX_MS,
-              () -> {
-                transport.refuse(true);
-                drained.release();
-              });
-        };
-    whenIdle(held, Moment.millis() + DRAIN_MAX_MS, closeSessions);
+    sessions.snapshot().forEach(session -> session.lose(Failure.CLOSED));
   }
 
-  /**
-   * Runs a task once these locks are released and no call is in progress, or at the latest time.
-   */
-  private void whenIdle(List<Hold> held, double latest, Runnable task) {
-    boolean isIdle = transport.isIdle() && held.stream().allMatch(hold -> hold.isReleased);
-    if (isIdle || Moment.millis() >= latest) {
-      task.run();
-    } else {
-      loop.after(DRAIN_STEP_MS, () -> whenIdle(held, latest, task));
+  private boolean areReleased(List<Hold> held) {
+    return releases.size() == 0
+        && held.stream().allMatch(hold -> hold.release != null)
+        && !plainGrants.isAnyHeldByAnotherThread();
+  }
+
+  private static void closeUnused(List<KeptSession> open, List<Hold> held) {
+    for (KeptSession session : open) {
+      if (held.stream().noneMatch(hold -> hold.session() == session && hold.release == null)) {
+        session.close(reply -> {});
+      }
     }
   }
 
-  /**
-   * A task and its outcome. A thread of a {@code ForkJoinPool} that waits for a {@code
-   * CompletableFuture} runs other tasks, which would inherit its reentrant locks. That wait also
-   * fails if the pool is saturated, which would leave the grant without a holder.
-   */
-  private static final class Pending implements Runnable {
-    private final Task task;
-    private final Semaphore finished = new Semaphore(0);
-    private Reply reply;
-    private Runnable cancellation = () -> {};
-
-    Pending(Task task) {
-      this.task = task;
+  /** Polls, so that closing depends on no other thread. Preserves the interrupt status. */
+  private void await(Moment latest, BooleanSupplier condition) {
+    AtomicBoolean isMet = new AtomicBoolean();
+    Runnable check = () -> isMet.set(condition.getAsBoolean());
+    boolean isInterrupted = false;
+    for (monitor.enter(check); !isMet.get() && !latest.isPast(); monitor.enter(check)) {
+      isInterrupted |= Thread.interrupted();
+      LockSupport.parkNanos(CLOSE_POLL.toNanos());
     }
-
-    @Override
-    public void run() {
-      try {
-        cancellation = task.start(this::complete);
-      } catch (RuntimeException | Error e) {
-        // The caller must not wait for ever.
-        complete(Reply.failed(new Failure("internal", "failed to start the call", 0, 0, e)));
-      }
+    if (isInterrupted) {
+      Thread.currentThread().interrupt();
     }
+  }
 
-    void complete(Reply outcome) {
-      reply = outcome;
-      finished.release();
+  /** Fails the calls in progress. Locks keep their deadlines, and renewals and releases restart. */
+  private void recover() {
+    Throwable fault = monitor.fault();
+    if (fault == null) {
+      return;
     }
-
-    Reply join() {
-      finished.acquireUninterruptibly();
-      return reply;
-    }
+    monitor.clearFault();
+    String message = "the client failed internally, and has reset its connections: " + fault;
+    Failure failure = new Failure("unreachable", message, 0, Duration.ZERO, fault);
+    releases.snapshot().forEach(Release::sendLater);
+    transport.reset(failure);
+    waiters.fail(failure);
+    waiters = new Waiter.Queues(monitor);
+    callers.failAll(failure);
+    holds.restart();
+    sessions.restart();
+    releases.restart();
+    monitor.pools.revive();
+    reporter.log(Level.ERROR, message, fault);
   }
 }

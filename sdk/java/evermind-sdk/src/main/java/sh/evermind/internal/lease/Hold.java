@@ -1,87 +1,132 @@
 package sh.evermind.internal.lease;
 
-import java.lang.System.Logger.Level;
-import java.util.concurrent.CompletableFuture;
+import java.lang.ref.WeakReference;
+import java.time.Duration;
 import java.util.function.Consumer;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
 
 /** A held lock that the client keeps alive, by its lease or by its session. */
-public abstract class Hold {
-  private static final double THREAD_CHECK_MS = 1_000;
-
+public abstract class Hold implements TimerGroup.Member {
   public final Loss loss;
   final Acquisition acquisition;
+  final Core core;
   final long fencingToken;
-  final Thread acquirer;
 
-  /** True once the release has begun. */
-  volatile boolean isReleased;
+  /** The release, once it has begun. */
+  Release release;
 
-  private final CompletableFuture<Reply> release = new CompletableFuture<>();
-  private Loop.Timer threadCheck;
+  /** The delay of the release, once the holder has finished its work. */
+  private volatile Duration releaseAfter;
+
+  private volatile boolean endsWithAcquirer;
+  private volatile WeakReference<Object> handle;
 
   Hold(Acquisition acquisition, Reply grant) {
     this.acquisition = acquisition;
+    core = acquisition.core;
     fencingToken = grant.body().getLong("fencingToken");
-    acquirer = acquisition.acquirer;
-    loss = new Loss(acquisition.core.loop);
+    loss =
+        new Loss(core.watchdog, acquisition.keys.get(0), session() == null ? null : session().loss);
   }
 
   /** Returns the time for which the lock is certain to be held. Any thread may call this. */
-  public final double remainingMs() {
-    return isReleased || loss.failure() != null ? 0 : leftMs();
+  public final Duration remaining() {
+    return isFinished() || loss.check() ? Duration.ZERO : left();
+  }
+
+  /**
+   * Makes the timer release the lock if the holder runs out of memory. Any thread may call this.
+   */
+  public final void finish(Duration after) {
+    if (releaseAfter == null) {
+      releaseAfter = after;
+    }
+  }
+
+  /** Gives the lock up if its acquirer exits. Any thread may call this. */
+  public final void endWithAcquirer() {
+    endsWithAcquirer = true;
+  }
+
+  /** Warns if the application drops its only means of a release. Any thread may call this. */
+  public final void trackHandle(Object held) {
+    if (session() == null) {
+      handle = new WeakReference<>(held);
+    }
   }
 
   /** Sends the release, or reports the outcome of an earlier one. It cannot be cancelled. */
-  public final Runnable release(long afterMs, Consumer<Reply> done) {
-    release.thenAccept(done);
-    if (!isReleased) {
-      // After a pause of the process, this may run before the timer.
-      check();
-      boolean isDoubted = remainingMs() <= 0;
-      isReleased = true;
-      end();
-      acquisition.release(afterMs, reply -> conclude(reply, isDoubted));
+  public final Runnable release(String traceparent, Consumer<Reply> done) {
+    if (release == null) {
+      boolean isDoubted = left().isZero();
+      finish(Duration.ZERO);
+      loss.disarm();
+      release = acquisition.release(releaseAfter, traceparent);
+      release.await(reply -> conclude(reply.failure(), isDoubted));
     }
-    return () -> {};
+    end();
+    return release.await(done);
+  }
+
+  /** Releases the lock in the background. */
+  public final void release() {
+    release(null, reply -> {});
+  }
+
+  /** Makes an exclusive lock shared. If that fails, it may stay exclusive, which is safe. */
+  public final Runnable downgrade(Consumer<Reply> done) {
+    return acquisition.downgrade(
+        reply -> {
+          Failure failure = reply.failure();
+          if (reply.failedWith("lock_held")
+              || (failure == null && reply.body().getLong("fencingToken") != fencingToken)) {
+            lose(Failure.of("lock_lost", "its grant ended before the downgrade"));
+          } else if (failure != null) {
+            core.reporter.warn(acquisition + " may still be exclusive: " + failure.message());
+          }
+          done.accept(reply);
+        });
+  }
+
+  @Override
+  public final Moment tick(Moment now) {
+    if (endsWithAcquirer && !isFinished() && !acquisition.acquirer.isAlive()) {
+      lose(Failure.of("lock_lost", "its thread exited without unlocking it"));
+      release();
+    } else if (acquisition.isAbandoned || isFinished()) {
+      release();
+    } else if (loss.check()) {
+      end();
+    } else {
+      warnIfDropped();
+      return keep(now);
+    }
+    return Moment.NEVER;
   }
 
   /** Signals the loss, and stops keeping the lock alive. Only the first cause counts. */
-  public final void lose(Failure cause) {
-    if (loss.failure() != null) {
-      return;
-    }
+  final void lose(Failure cause) {
+    loss.signal(cause);
     end();
-    loss.signal("the lock \"" + acquisition.keys.get(0) + "\" was lost", cause);
-    if (cause != Failure.CLOSED && cause != KeptSession.CLOSED) {
-      acquisition.core.loop.logLater(Level.WARNING, loss.failure().message());
-    }
-  }
-
-  /** Gives the lock up if its acquirer exits, because no other thread can unlock it. */
-  public final void endWithAcquirer() {
-    if (isReleased || loss.failure() != null) {
-      return;
-    }
-    if (acquirer.isAlive()) {
-      threadCheck = acquisition.core.loop.after(THREAD_CHECK_MS, this::endWithAcquirer);
-      return;
-    }
-    lose(Failure.of("lock_lost", "its thread exited without unlocking it"));
-    release(0, reply -> {});
   }
 
   /** Starts keeping the lock alive. Returns the reason if it is already lost, or else null. */
   final Failure begin() {
-    acquisition.core.holds.add(this);
-    start();
-    if (remainingMs() <= 0) {
+    core.holds.add(this, Moment.NEVER);
+    core.holds.wakeBy(tick(Moment.now()));
+    if (remaining().isZero()) {
       lose(Failure.of("lock_lost", "its grant arrived too late"));
-      release(0, reply -> {});
+      release();
+      return loss.failure();
     }
-    return loss.failure();
+    return null;
+  }
+
+  final boolean isFinished() {
+    return releaseAfter != null;
   }
 
   /** Returns the lock's session, or null. */
@@ -90,30 +135,33 @@ public abstract class Hold {
   }
 
   /** Returns the time until the deadline. Any thread may call this. */
-  abstract double leftMs();
+  abstract Duration left();
 
-  abstract void start();
+  /** Renews or checks the grant, and returns the time for the next call. */
+  abstract Moment keep(Moment now);
 
-  /** Signals the loss if the grant has ended. */
-  abstract void check();
-
-  /** Stops all timers and requests. */
+  /** Stops all requests. */
   abstract void stop();
 
   private void end() {
     stop();
-    if (threadCheck != null) {
-      threadCheck.cancel();
-    }
-    acquisition.core.holds.remove(this);
+    core.holds.remove(this);
   }
 
-  private void conclude(Reply reply, boolean isDoubted) {
-    Failure failure = reply.failure();
+  private void warnIfDropped() {
+    if (handle != null && handle.refersTo(null)) {
+      handle = null;
+      core.reporter.warn(
+          acquisition
+              + " was garbage-collected without a release, and is still renewed"
+              + "; hint: close each HeldLock, and use lockAsync for an acquire that may be abandoned");
+    }
+  }
+
+  private void conclude(Failure failure, boolean isDoubted) {
     // Only a confirmed release shows that a doubted lock was held until then.
     if (failure != null && (isDoubted || failure.endsGrant())) {
       lose(failure);
     }
-    release.complete(reply);
   }
 }

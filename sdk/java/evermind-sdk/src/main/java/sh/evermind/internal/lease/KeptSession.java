@@ -2,6 +2,7 @@ package sh.evermind.internal.lease;
 
 import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -11,11 +12,11 @@ import java.util.function.Consumer;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
 
 /** A session that the client keeps alive. */
-public final class KeptSession implements Renewal.Target {
-  static final Failure CLOSED = Failure.of("lock_lost", "the session was closed");
-
+public final class KeptSession implements Renewal.Target, TimerGroup.Member {
   public final Loss loss;
 
   /** The secret that authorizes use of the session. */
@@ -25,6 +26,7 @@ public final class KeptSession implements Renewal.Target {
   final Map<Long, Hold> holds = new HashMap<>();
 
   private final Core core;
+  private final Duration ttl;
   private Renewal renewal;
 
   /** The forced releases that the last keep-alive listed, and the number that it counted. */
@@ -32,38 +34,45 @@ public final class KeptSession implements Renewal.Target {
 
   private long forcedCount;
   private int gaps;
-  private boolean isClosed;
+  private Release closing;
 
-  public KeptSession(Core core) {
+  public KeptSession(Core core, Duration ttl) {
     this.core = core;
-    loss = new Loss(core.loop);
+    this.ttl = ttl;
+    loss = new Loss(core.watchdog, null, null);
   }
 
-  /** Opens the session, and returns the task that cancels the request. */
-  public Runnable open(long ttlMs, Consumer<Reply> done) {
-    JsonObject body = new JsonObject(Map.of("ttl", ttlMs));
+  /** Opens the session from an application thread. */
+  public void open() throws InterruptedException {
+    JsonObject body = new JsonObject(Map.of("ttl", ttl.toMillis()));
     if (core.owner != null) {
       body.put("owner", core.owner);
     }
-    return core.transport.start(
-        Call.post(Call.OPEN_SESSION, body), reply -> done.accept(begin(reply, ttlMs)));
+    Callers.Task request = core.task(Call.post(Call.OPEN_SESSION, body));
+    core.callers.await(done -> request.start(reply -> done.accept(begin(reply)))).orThrow();
   }
 
   /** Returns the time for which the session is certain to last. Any thread may call this. */
-  public double remainingMs() {
-    return loss.failure() == null ? renewal.leftMs() : 0;
+  public Duration remaining() {
+    return loss.check() ? Duration.ZERO : renewal.remaining();
   }
 
   /** Ends the session and its locks. A second call has no effect. It cannot be cancelled. */
   public Runnable close(Consumer<Reply> done) {
-    lose(CLOSED);
-    if (isClosed) {
-      done.accept(Reply.failed(CLOSED));
-    } else {
-      isClosed = true;
-      core.transport.start(post("/v1/sessions/close").cleanUp(), done);
+    lose(Loss.SESSION_CLOSED);
+    if (closing == null) {
+      closing = Release.start(core, () -> post(Call.CLOSE_SESSION), null, ttl, null);
     }
-    return () -> {};
+    return closing.await(done);
+  }
+
+  @Override
+  public Moment tick(Moment now) {
+    if (loss.check()) {
+      lose(Loss.NOT_RENEWED);
+      return Moment.NEVER;
+    }
+    return renewal.tick(now);
   }
 
   @Override
@@ -86,17 +95,17 @@ public final class KeptSession implements Renewal.Target {
     }
   }
 
-  @Override
-  public void lose(Failure cause) {
+  void lose(Failure cause) {
+    loss.signal(cause);
     renewal.stop();
     core.sessions.remove(this);
-    loss.signal("the session has ended", cause);
+
     List.copyOf(holds.values()).forEach(hold -> hold.lose(cause));
   }
 
-  /** Signals the loss if the deadline has passed. */
-  void check() {
-    renewal.check();
+  /** Returns true if the locks of the session need no release of their own any more. */
+  boolean hasEnded() {
+    return closing != null || (loss.check() && renewal.remaining().isZero());
   }
 
   /** Returns the number of keep-alives that counted more forced releases than they listed. */
@@ -104,7 +113,7 @@ public final class KeptSession implements Renewal.Target {
     return gaps;
   }
 
-  private Reply begin(Reply raw, long ttlMs) {
+  private Reply begin(Reply raw) {
     Reply reply = raw.requireNumbers("expiresIn");
     if (reply.failure() != null) {
       return reply;
@@ -113,9 +122,8 @@ public final class KeptSession implements Renewal.Target {
     if (id == null) {
       return Reply.failed(Failure.NOT_UNDERSTOOD);
     }
-    core.sessions.add(this);
-    renewal = new Renewal(core, this, ttlMs, reply.deadline());
-    renewal.tick();
+    renewal = new Renewal(core.transport, this, loss, ttl, reply);
+    core.sessions.add(this, tick(Moment.now()));
     return loss.failure() == null ? reply : Reply.failed(loss.failure());
   }
 
@@ -134,7 +142,7 @@ public final class KeptSession implements Renewal.Target {
     long count = body.getLong("forceReleaseCount");
     if (count - forcedCount > tokens.stream().filter(token -> !listed.contains(token)).count()) {
       gaps++;
-      List.copyOf(holds.values()).forEach(Hold::check);
+      List.copyOf(holds.values()).forEach(hold -> hold.keep(Moment.now()));
     }
     if (count >= forcedCount) {
       forcedCount = count;

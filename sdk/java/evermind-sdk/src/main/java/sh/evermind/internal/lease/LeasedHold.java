@@ -1,38 +1,45 @@
 package sh.evermind.internal.lease;
 
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.min;
+
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
 import java.util.Map;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Moment;
 
 /** A lock whose lease is extended until it is released. */
 final class LeasedHold extends Hold implements Renewal.Target {
   /** The longest remaining lease to extend to: 1 min below the server's limit of 24 h. */
-  private static final double FILL_MAX_MS = 86_340_000;
+  private static final Duration FILL_MAX = Duration.ofDays(1).minusMinutes(1);
 
   private final Renewal renewal;
-  private final double leaseMs;
+  private final Duration lease;
 
   /** The latest time at which the lease expires, counted from the arrival of the last reply. */
-  private double expiresBy;
+  private Moment expiresBy;
 
   private long askedMs;
 
   LeasedHold(Acquisition acquisition, Reply grant) {
     super(acquisition, grant);
-    double expiresIn = grant.body().getDouble("expiresIn");
-    leaseMs = grant.body().getObject("config").getDouble("lease", expiresIn);
-    expiresBy = Moment.millis() + expiresIn;
-    renewal = new Renewal(acquisition.core, this, leaseMs, grant.deadline());
+    Duration expiresIn = grant.time("expiresIn");
+    lease =
+        Durations.ofMillis(
+            grant.body().getObject("config").getDouble("lease", expiresIn.toMillis()));
+    expiresBy = Moment.after(expiresIn);
+    renewal = new Renewal(core.transport, this, loss, lease, grant);
   }
 
   @Override
   public Call renewal(boolean isConfirmation) {
     // Add only the time used, so that a crashed holder never blocks others for more than a lease.
-    double unusedMs = Math.max(0, expiresBy - Moment.millis());
-    return extend(isConfirmation ? 1 : (long) (Math.min(leaseMs, FILL_MAX_MS) - unusedMs));
+    Duration used = min(lease, FILL_MAX).minus(expiresBy.remaining());
+    return extend(isConfirmation ? 1 : used.toMillis());
   }
 
   @Override
@@ -49,24 +56,19 @@ final class LeasedHold extends Hold implements Renewal.Target {
     } else {
       renewal.record(reply);
       if (failure == null) {
-        expiresBy = Moment.millis() + reply.body().getDouble("expiresIn");
+        expiresBy = Moment.after(reply.time("expiresIn"));
       }
     }
   }
 
   @Override
-  double leftMs() {
-    return renewal.leftMs();
+  Duration left() {
+    return renewal.remaining();
   }
 
   @Override
-  void start() {
-    renewal.tick();
-  }
-
-  @Override
-  void check() {
-    renewal.check();
+  Moment keep(Moment now) {
+    return renewal.tick(now);
   }
 
   @Override
@@ -76,7 +78,7 @@ final class LeasedHold extends Hold implements Renewal.Target {
 
   private Call extend(long byMs) {
     askedMs = Math.max(1, byMs);
-    String key = acquisition.keys.get(0);
+    String key = core.prefix + acquisition.keys.get(0);
     var body = Map.of("key", key, "uuid", acquisition.uuid, "extendBy", askedMs);
     return Call.post(Call.EXTEND, new JsonObject(body));
   }

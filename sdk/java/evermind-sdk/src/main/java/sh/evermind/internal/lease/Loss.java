@@ -1,49 +1,152 @@
 package sh.evermind.internal.lease;
 
 import java.lang.System.Logger.Level;
-import java.util.concurrent.CompletableFuture;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.Reporter;
 
-/** The signal that a lock or a session has ended. Any thread may read it and add a callback. */
+/**
+ * The deadline of a lock or a session, and the signal that it has ended. It is thread-safe without
+ * the client's monitor. Detecting an expiry and interrupting the routine allocate no memory.
+ */
 public final class Loss {
-  private final CompletableFuture<Failure> signal = new CompletableFuture<>();
-  private final Loop loop;
+  static final Failure SESSION_CLOSED = Failure.of("lock_lost", "the session was closed");
+  static final Failure NOT_RENEWED = Failure.of("lock_lost", "it was not renewed in time");
+  static final Failure MAX_HOLD = Failure.of("lock_lost", "its maxHold has passed");
 
-  Loss(Loop loop) {
-    this.loop = loop;
+  /** The position in the watchdog's list, which guards it, or -1. */
+  int index = -1;
+
+  /** The latest failure of a renewal, which explains an expiry, or null. */
+  volatile Failure trouble;
+
+  private final Watchdog watchdog;
+  private final String key;
+  private final Loss session;
+  private final List<Consumer<? super LockLostException>> callbacks = new ArrayList<>();
+  private volatile Moment deadline = Moment.NEVER;
+  private volatile Failure cause;
+  private volatile Runnable interrupter;
+  private boolean isDisarmed;
+  private boolean isReported;
+
+  /** Creates the signal of a lock, which may belong to a session, or of a session (no key). */
+  Loss(Watchdog watchdog, String key, Loss session) {
+    this.watchdog = watchdog;
+    this.key = key;
+    this.session = session;
   }
 
   /** Returns the reason, or null before the loss. */
   public Failure failure() {
-    return signal.getNow(null);
+    if (!check()) {
+      return null;
+    }
+    String what = key == null ? "the session has ended: " : "the lock \"" + key + "\" was lost: ";
+    Failure detail = cause == NOT_RENEWED ? (session == null ? this : session).trouble : null;
+    String why = cause.message() + (detail == null ? "" : ": " + detail.message());
+    return new Failure(
+        "lock_lost", what + why, 0, Duration.ZERO, (detail == null ? cause : detail).cause());
   }
 
-  /** Runs a callback in a worker after the loss, or in the calling thread if that has happened. */
+  /** Runs a callback in a pool after the loss, or in the calling thread if that has happened. */
   public void listen(Consumer<? super LockLostException> callback) {
-    Thread caller = Thread.currentThread();
-    signal.thenAccept(
-        failure -> {
-          Runnable task = () -> run(callback, failure);
-          // Without a worker, blocking the loop is better than dropping the signal.
-          if (Thread.currentThread() == caller || !loop.offload(task)) {
-            task.run();
-          }
-        });
+    synchronized (this) {
+      if (cause == null) {
+        callbacks.add(callback);
+        return;
+      }
+    }
+    prepare(callback).run();
+  }
+
+  /** Sets a task that the watchdog itself runs after the loss, possibly more than once. */
+  public void interruptWith(Runnable task) {
+    interrupter = task;
+    if (cause != null) {
+      task.run();
+    }
+  }
+
+  /**
+   * Sets the deadline. That is too late after the previous one: the holder may have seen it pass.
+   */
+  synchronized void expireAt(Moment time) {
+    if (!check() && !isDisarmed) {
+      deadline = time;
+      watchdog.watch(this);
+    }
+  }
+
+  /** Stops watching the deadline, because the holder has finished its work. */
+  synchronized void disarm() {
+    if (!check()) {
+      isDisarmed = true;
+      watchdog.forget(this);
+    }
   }
 
   /** Signals the loss. Only the first cause counts. */
-  void signal(String what, Failure cause) {
-    signal.complete(new Failure("lock_lost", what + ": " + cause.message(), 0, 0, cause.cause()));
+  synchronized void signal(Failure reason) {
+    if (cause == null) {
+      cause = reason;
+      watchdog.watch(this);
+    }
   }
 
-  private static void run(Consumer<? super LockLostException> callback, Failure failure) {
-    try {
-      callback.accept((LockLostException) failure.toException());
-    } catch (Throwable e) {
-      Loop.log().log(Level.WARNING, "a callback for a lost lock or session failed", e);
+  /** Signals the loss if the deadline has passed. Returns true after any loss. */
+  synchronized boolean check() {
+    if (cause == null && !isDisarmed) {
+      if (session != null && session.check()) {
+        signal(session.cause);
+      } else if (deadline.isPast()) {
+        signal(session == null ? NOT_RENEWED : MAX_HOLD);
+      }
     }
+    return cause != null;
+  }
+
+  /** Returns the time until the watchdog has to act. */
+  long dueInNanos() {
+    return cause == null ? deadline.nanos() - System.nanoTime() : 0;
+  }
+
+  void interrupt() {
+    if (interrupter != null) {
+      interrupter.run();
+    }
+  }
+
+  /** Starts the callbacks after the loss. If it throws, another call continues with the rest. */
+  void deliver(Executor executor, Reporter reporter) {
+    interrupt();
+    while (!callbacks.isEmpty()) {
+      executor.execute(prepare(callbacks.get(0)));
+      callbacks.remove(0);
+    }
+    if (!isReported && cause != Failure.CLOSED && cause != SESSION_CLOSED) {
+      String message = failure().message();
+      reporter.warn(message);
+      reporter.emit(hook -> hook.lost(Optional.ofNullable(key), message));
+      isReported = true;
+    }
+  }
+
+  private Runnable prepare(Consumer<? super LockLostException> callback) {
+    var exception = (LockLostException) failure().toException();
+    return () -> {
+      try {
+        callback.accept(exception);
+      } catch (Throwable e) {
+        watchdog.reporter.log(Level.WARNING, "a callback for a lost lock or session failed", e);
+      }
+    };
   }
 }

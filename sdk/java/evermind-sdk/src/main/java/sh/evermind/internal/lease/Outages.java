@@ -3,7 +3,7 @@ package sh.evermind.internal.lease;
 import java.lang.System.Logger.Level;
 import java.util.concurrent.ThreadLocalRandom;
 import sh.evermind.errors.EvermindException;
-import sh.evermind.internal.http.Loop;
+import sh.evermind.internal.runtime.Reporter;
 
 /** Repeats the calls of candidates and watchers without a time limit, in the caller's thread. */
 public final class Outages {
@@ -24,7 +24,7 @@ public final class Outages {
         if (!isTemporary(e)) {
           throw e;
         }
-        Loop.log().log(Level.WARNING, "still waiting for the cluster: {0}", e.getMessage());
+        Reporter.logger().log(Level.WARNING, "still waiting for the cluster: {0}", e.getMessage());
         Thread.sleep(ThreadLocalRandom.current().nextLong(500, 1_500));
       }
     }

@@ -1,25 +1,37 @@
 package sh.evermind.internal.lease;
 
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.scale;
+import static sh.evermind.internal.runtime.Durations.clamp;
+import static sh.evermind.internal.runtime.Durations.clamp;
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.scale;
+
+import java.time.Duration;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import sh.evermind.internal.http.Call;
-import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.http.Transport;
+import sh.evermind.internal.runtime.Moment;
 
-/** Renews a lease or a session in time, and detects its expiry without the network. */
+/** Renews a lease or a session in time, and moves the deadline of its {@link Loss}. */
 final class Renewal {
-  /** The longest timer. Timers pause while the machine sleeps, but leases keep running. */
-  static final double TICK_MS = 200;
+  /**
+   * The longest pause of the shared timer. It stops while the machine sleeps, but leases do not.
+   */
+  static final Duration TICK = Duration.ofMillis(200);
 
-  private static final double AGAIN_MS = 500;
+  private static final Duration AGAIN = Duration.ofMillis(500);
 
   /** The time for the cluster to confirm a deadline that only the wall clock has passed. */
-  private static final double DOUBT_MAX_MS = 1_000;
+  private static final Duration DOUBT_MAX = Duration.ofSeconds(1);
 
   /** The shortest hedge delay, with which a confirmation reaches three nodes in time. */
-  private static final double HEDGE_MIN_MS = 250;
+  private static final Duration HEDGE_MIN = Duration.ofMillis(250);
+
+  private static final Duration HEDGE_MAX = Duration.ofSeconds(1);
 
   /** The lock or session that is renewed. */
   interface Target {
@@ -28,112 +40,88 @@ final class Renewal {
 
     /** Handles the reply, and calls {@link Renewal#record} unless it ends the renewal. */
     void accept(Reply reply);
-
-    void lose(Failure cause);
   }
 
-  private final Core core;
+  private final Transport transport;
   private final Target target;
-  private final double lengthMs;
+  private final Loss loss;
+  private final Duration length;
 
   /** The calls in progress, with the tasks that cancel them. */
   private final Map<Call, Runnable> pending = new HashMap<>();
 
   private volatile Moment deadline;
-  private double againAt;
-  private double doubtedAt = Double.NaN;
-  private Failure trouble;
-  private Loop.Timer timer;
+  private Moment againAt;
+  private boolean isDoubted;
   private boolean isStopped;
 
-  Renewal(Core core, Target target, double lengthMs, Moment deadline) {
-    this.core = core;
+  Renewal(Transport transport, Target target, Loss loss, Duration length, Reply first) {
+    this.transport = transport;
     this.target = target;
-    this.lengthMs = lengthMs;
-    this.deadline = deadline;
+    this.loss = loss;
+    this.length = length;
+    againAt = first.sent();
+    record(first);
   }
 
   /** Returns the time until the deadline. Any thread may call this. */
-  double leftMs() {
-    return deadline.leftMs();
+  Duration remaining() {
+    return deadline.certainAt(Moment.now());
   }
 
-  /** Signals the loss if the deadline has passed. */
-  void check() {
-    if (!isStopped && deadline.isPast()) {
-      expire();
-    }
-  }
-
-  void tick() {
-    check();
-    if (isStopped) {
-      return;
-    }
-    double now = Moment.millis();
-    double leftMs = leftMs();
-    if (leftMs > 0) {
-      doubtedAt = Double.NaN;
-    } else if (Double.isNaN(doubtedAt)) {
+  Moment tick(Moment now) {
+    Duration left = deadline.certainAt(now);
+    if (left.isZero() && !isDoubted) {
       // The wall clock was set, or the machine slept. Only the cluster can tell.
-      doubtedAt = now;
-      send(target.renewal(true).hedgeAfter(HEDGE_MIN_MS));
-    } else if (now - doubtedAt >= DOUBT_MAX_MS) {
-      expire();
-      return;
+      loss.expireAt(Moment.earlier(deadline, now.plus(DOUBT_MAX)));
+      send(target.renewal(true).hedgeAfter(HEDGE_MIN));
+    } else if (!left.isZero() && isDoubted) {
+      loss.expireAt(deadline);
     }
+    isDoubted = left.isZero();
     // The last two thirds leave time for further attempts.
-    double dueInMs = Math.max(leftMs - lengthMs * 2 / 3, againAt - now);
-    if (dueInMs <= 0 && pending.isEmpty()) {
+    if (left.compareTo(scale(length, 2.0 / 3)) <= 0 && pending.isEmpty() && !againAt.isAfter(now)) {
       renew(target.renewal(false));
     }
-    double pauseMs = Math.min(leftMs > 0 ? leftMs : TICK_MS, dueInMs > 0 ? dueInMs : lengthMs / 6);
-    timer = core.loop.after(Math.max(1, Math.min(pauseMs, TICK_MS)), this::tick);
+    return now.plus(min(TICK, scale(length, 0.05)));
   }
 
   void renew(Call call) {
-    // A node that hangs must leave time for the other two.
-    send(call.hedgeAfter(Math.max(HEDGE_MIN_MS, Math.min(lengthMs / 10, 1_000))));
+    // A node that hangs must leave time for the others.
+    send(call.hedgeAfter(clamp(scale(length, 0.1), HEDGE_MIN, HEDGE_MAX)));
   }
 
   /** Moves the deadline after a success, or delays the next request after a failure. */
   void record(Reply reply) {
-    trouble = reply.failure();
-    if (trouble == null) {
-      deadline = reply.deadline();
-    } else {
-      againAt = Moment.millis() + AGAIN_MS;
+    loss.trouble = reply.failure();
+    if (reply.failure() != null) {
+      againAt = Moment.after(AGAIN);
+      return;
+    }
+    deadline = reply.deadline();
+    // A request from before the machine slept confirms nothing.
+    isDoubted &= remaining().isZero();
+    if (!isDoubted) {
+      loss.expireAt(deadline);
     }
   }
 
   void stop() {
     isStopped = true;
-    if (timer != null) {
-      timer.cancel();
-    }
-    Map.copyOf(pending).values().forEach(Runnable::run);
+    List.copyOf(pending.values()).forEach(Runnable::run);
   }
 
   private void send(Call call) {
+    call.until(deadline).onFailure(failure -> loss.trouble = failure);
     Runnable cancel =
-        core.transport.start(
+        transport.start(
             call,
             reply -> {
               pending.remove(call);
-              // A reply after the deadline is too late: the holder may have seen the loss.
-              check();
-              if (!isStopped) {
+              if (!isStopped && !loss.check()) {
                 target.accept(reply.requireNumbers("expiresIn"));
               }
             });
     pending.put(call, cancel);
-  }
-
-  private void expire() {
-    String late = "it was not renewed in time";
-    target.lose(
-        trouble == null
-            ? Failure.of("lock_lost", late)
-            : trouble.withMessage(late + ": " + trouble.message()));
   }
 }

@@ -1,76 +1,61 @@
 package sh.evermind.internal.lease;
 
-import com.grack.nanojson.JsonObject;
+import static sh.evermind.internal.runtime.Durations.min;
+import static sh.evermind.internal.runtime.Durations.min;
+
+import java.time.Duration;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Durations;
+import sh.evermind.internal.runtime.Moment;
 
 /** A lock that lasts until it is released, reaches its {@code maxHold}, or its session ends. */
 final class SessionHold extends Hold {
-  /** The earliest moment at which {@code maxHold} can end the grant, or null. */
+  /** The earliest moment at which {@code maxHold} can end the grant. */
   private final Moment end;
 
   /** The value of {@link KeptSession#gaps} before the acquire. */
   private final int gaps;
 
-  private Loop.Timer timer;
-
   SessionHold(Acquisition acquisition, Reply grant, int gaps) {
     super(acquisition, grant);
     this.gaps = gaps;
     end = maxHoldEnd(grant, acquisition.started);
-  }
-
-  @Override
-  double leftMs() {
-    return Math.min(session().remainingMs(), end == null ? Double.MAX_VALUE : end.leftMs());
-  }
-
-  @Override
-  void start() {
+    loss.expireAt(end);
     session().holds.put(fencingToken, this);
-    check();
   }
 
   @Override
-  void check() {
-    cancelTimer();
-    session().check();
-    if (session().loss.failure() != null) {
-      lose(session().loss.failure());
-    } else if (session().gaps() > gaps) {
+  Duration left() {
+    return min(session().remaining(), end.certainAt(Moment.now()));
+  }
+
+  @Override
+  Moment keep(Moment now) {
+    if (session().gaps() > gaps) {
       lose(Failure.of("force_released", "it may be among many that were released by force"));
-    } else if (end != null && end.leftMs() <= 0) {
-      lose(Failure.of("lock_lost", "its maxHold has passed"));
-    } else if (end != null && loss.failure() == null) {
-      timer = acquisition.core.loop.after(Math.min(end.leftMs(), Renewal.TICK_MS), this::check);
+    } else if (end.certainAt(now).isZero()) {
+      lose(Loss.MAX_HOLD);
     }
+    return now.plus(Renewal.TICK);
   }
 
   @Override
   void stop() {
-    cancelTimer();
     session().holds.remove(fencingToken);
   }
 
-  private void cancelTimer() {
-    if (timer != null) {
-      timer.cancel();
-    }
-  }
-
   private static Moment maxHoldEnd(Reply grant, Moment started) {
-    JsonObject body = grant.body();
-    if (!(body.getObject("config").get("maxHold") instanceof Number maxHold)) {
-      return null;
+    if (!(grant.body().getObject("config").get("maxHold") instanceof Number ms)) {
+      return Moment.NEVER;
     }
-    double waited = body.getDouble("waited");
-    if (waited > 0) {
-      return grant.sent().deadline(waited + maxHold.doubleValue());
+    Duration maxHold = Durations.ofMillis(ms.doubleValue());
+    Duration waited = grant.time("waited");
+    if (!waited.isZero()) {
+      return grant.sent().deadline(waited.plus(maxHold));
     }
     // An earlier request may have got the grant. `expiresIn` never reaches beyond `maxHold`.
-    Moment counted = started.deadline(maxHold.doubleValue());
-    return counted.monotonic() > grant.deadline().monotonic() ? counted : grant.deadline();
+    Moment counted = started.deadline(maxHold);
+    return counted.isAfter(grant.deadline()) ? counted : grant.deadline();
   }
 }

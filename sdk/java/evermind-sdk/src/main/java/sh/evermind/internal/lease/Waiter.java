@@ -1,5 +1,6 @@
 package sh.evermind.internal.lease;
 
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -7,46 +8,49 @@ import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
 import sh.evermind.internal.http.Failure;
-import sh.evermind.internal.http.Loop;
-import sh.evermind.internal.http.Moment;
 import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.Monitor;
+import sh.evermind.internal.runtime.TimerGroup;
 
 /**
  * An acquire that may wait. A wait in the cluster takes up to three connections and threads, which
  * renewals need too, so it needs a slot. Without one the acquire tries once, and then waits here.
  */
-final class Waiter {
+final class Waiter implements TimerGroup.Member {
   private static final int SLOTS = 256;
 
   /** One contended lock must leave slots for others. */
   private static final int SLOTS_PER_LOCK = 64;
 
   /** The interval for trying a lock that has no slot. The holder of another may be awaiting it. */
-  private static final double POLL_MS = 1_000;
+  private static final Duration POLL = Duration.ofSeconds(1);
 
   private final Acquisition acquisition;
   private final Consumer<Reply> done;
   private final Queues queues;
   private final Queue queue;
-  private final double until;
+
   private boolean hasSlot;
 
   /** Cancels the request in progress. It is null between requests. */
   private Runnable cancelRequest;
 
-  private Loop.Timer timer;
+  private Moment wakeAt;
 
   /** The waiters of one client. */
   static final class Queues {
     private final Map<List<String>, Queue> byKeys = new HashMap<>();
+    private final TimerGroup<Waiter> sleeping;
     private int slotsUsed;
 
+    Queues(Monitor monitor) {
+      sleeping = new TimerGroup<>(monitor);
+    }
+
     /** Fails the waiters that have no request in progress. */
-    void close() {
-      byKeys.values().stream()
-          .flatMap(queue -> queue.local.stream())
-          .toList()
-          .forEach(waiter -> waiter.abort(Failure.CLOSED));
+    void fail(Failure failure) {
+      sleeping.snapshot().forEach(waiter -> waiter.abort(failure));
     }
   }
 
@@ -58,24 +62,23 @@ final class Waiter {
     int slotsUsed;
   }
 
-  private Waiter(Acquisition acquisition, double waitMs, Consumer<Reply> done) {
+  private Waiter(Acquisition acquisition, Consumer<Reply> done) {
     this.acquisition = acquisition;
     this.done = done;
     queues = acquisition.core.waiters;
     queue = queues.byKeys.computeIfAbsent(acquisition.keys, keys -> new Queue());
-    until = Moment.millis() + waitMs;
   }
 
   /** Starts the acquire, and returns the task that cancels it. */
-  static Runnable start(Acquisition acquisition, double waitMs, Consumer<Reply> done) {
-    Waiter waiter = new Waiter(acquisition, waitMs, done);
+  static Runnable start(Acquisition acquisition, Duration wait, Consumer<Reply> done) {
+    Waiter waiter = new Waiter(acquisition, done);
     waiter.queue.local.add(waiter);
-    waiter.send(waitMs);
+    waiter.send(wait);
     return () -> waiter.abort(Failure.CANCELLED);
   }
 
-  private void send(double restMs) {
-    if (restMs > 0 && canTakeSlot()) {
+  private void send(Duration rest) {
+    if (!rest.isZero() && canTakeSlot()) {
       hasSlot = true;
       queue.slotsUsed++;
       queues.slotsUsed++;
@@ -83,30 +86,41 @@ final class Waiter {
     }
     cancelRequest =
         acquisition.send(
-            hasSlot ? restMs : 0,
+            hasSlot ? rest : Duration.ZERO,
             reply -> {
               cancelRequest = null;
-              if (!hasSlot && restMs > 0 && reply.failedWith("lock_held")) {
-                sleep(canTakeSlot() ? 0 : POLL_MS);
+              if (!hasSlot && !rest.isZero() && reply.failedWith("lock_held")) {
+                sleep(canTakeSlot() ? Duration.ZERO : POLL);
               } else {
                 finish(reply);
               }
             });
   }
 
-  private void sleep(double delayMs) {
-    timer = acquisition.core.loop.after(Math.min(delayMs, until - Moment.millis()), this::wake);
+  private void sleep(Duration delay) {
+    wakeAt = Moment.earlier(Moment.after(delay), acquisition.waitEnd);
+    queues.sleeping.add(this, wakeAt);
+  }
+
+  @Override
+  public Moment tick(Moment now) {
+    if (wakeAt.isAfter(now)) {
+      return wakeAt;
+    }
+    queues.sleeping.remove(this);
+    wake();
+    return Moment.NEVER;
   }
 
   private void wake() {
-    double restMs = until - Moment.millis();
+    Duration rest = acquisition.waitEnd.remaining();
     KeptSession session = acquisition.session;
     if (session != null && session.loss.failure() != null) {
       finish(Reply.failed(session.loss.failure()));
-    } else if (restMs <= 0 || canTakeSlot() || (isFirst() && queue.slotsUsed == 0)) {
-      send(restMs);
+    } else if (rest.isZero() || canTakeSlot() || (isFirst() && queue.slotsUsed == 0)) {
+      send(rest);
     } else {
-      sleep(POLL_MS);
+      sleep(POLL);
     }
   }
 
@@ -123,8 +137,8 @@ final class Waiter {
     queue.local.remove(this);
     if (!queue.local.isEmpty()) {
       Waiter first = queue.local.iterator().next();
-      if (first.timer != null && first.timer.cancel()) {
-        first.sleep(0);
+      if (queues.sleeping.remove(first)) {
+        first.sleep(Duration.ZERO);
       }
     } else if (queue.slotsUsed == 0) {
       queues.byKeys.remove(acquisition.keys);
@@ -132,7 +146,7 @@ final class Waiter {
   }
 
   private void abort(Failure failure) {
-    if (timer != null && timer.cancel()) {
+    if (queues.sleeping.remove(this)) {
       finish(Reply.failed(failure));
     } else if (cancelRequest != null) {
       cancelRequest.run();

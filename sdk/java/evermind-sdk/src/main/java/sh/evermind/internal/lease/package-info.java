@@ -1,6 +1,6 @@
 /**
  * Keeps locks and sessions alive, and detects their loss. Not public API.
  *
- * <p>Everything runs on the client's loop, except for the methods whose comment says otherwise.
+ * <p>The client's {@code Monitor} guards all state, unless a comment says otherwise.
  */
 package sh.evermind.internal.lease;

@@ -1,10 +1,12 @@
-package sh.evermind.internal;
+package sh.evermind;
 
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.InetAddress;
 import java.net.URI;
 import java.net.URISyntaxException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -12,59 +14,84 @@ import java.security.KeyStore;
 import java.security.NoSuchAlgorithmException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
+import sh.evermind.events.Telemetry;
+import sh.evermind.internal.Arguments;
+import sh.evermind.internal.http.Reloadable;
+import sh.evermind.internal.http.Sender;
 import sh.evermind.internal.http.Transport;
 
 /** The options of a client. Options that are null come from the environment. */
-public final class Settings {
+final class Settings {
   /** The nodes of {@code evermind dev}. */
   private static final String DEV_ENDPOINTS =
       "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
 
-  public List<String> endpoints;
-  public String apiKey;
-  public SSLContext tls;
-  public String prefix = "";
-  public String owner;
+  List<String> endpoints;
+  Reloadable<String> apiKey;
+  Reloadable<SSLContext> tls;
+  Duration timeout = Duration.ofSeconds(3);
+  boolean checksReentry = true;
+  Telemetry telemetry;
+  String prefix = "";
+  String owner;
 
   /** Checks URLs, and returns them without trailing slashes. */
-  public static List<String> parseEndpoints(List<String> urls) {
+  static List<String> parseEndpoints(List<String> urls) {
     Arguments.require(!urls.isEmpty(), "no endpoint given");
     return urls.stream().map(url -> parseEndpoint(url.strip())).toList();
   }
 
   /** Returns a context that trusts only the certificates in a PEM file. */
-  public static SSLContext trusting(Path file) {
-    try (InputStream in = Files.newInputStream(file)) {
+  static Reloadable<SSLContext> caFile(Path file) {
+    return Reloadable.read("CA file", file, Settings::trusting);
+  }
+
+  static Reloadable<String> apiKeyFile(Path file) {
+    return Reloadable.read(
+        "API key file",
+        file,
+        bytes -> checkApiKey(new String(bytes, StandardCharsets.UTF_8).strip()));
+  }
+
+  private static String checkApiKey(String key) {
+    return Arguments.token("the API key", key, 1_024);
+  }
+
+  private static SSLContext trusting(byte[] pem) {
+    try (InputStream in = new ByteArrayInputStream(pem)) {
       KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
       store.load(null, null);
       for (Certificate ca : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
         store.setCertificateEntry("ca-" + store.size(), ca);
       }
-      Arguments.require(store.size() > 0, "the CA file " + file + " has no certificate");
+      Arguments.require(store.size() > 0, "it has no certificate");
       var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
       trust.init(store);
       SSLContext context = SSLContext.getInstance("TLS");
       context.init(null, trust.getTrustManagers(), null);
       return context;
     } catch (IOException | GeneralSecurityException e) {
-      throw new IllegalArgumentException("failed to read the CA file " + file + ": " + e, e);
+      throw new IllegalArgumentException(e.getMessage(), e);
     }
   }
 
-  public String resolveApiKey() {
-    String key = apiKey != null ? apiKey : variable("EVERMIND_API_KEY").orElse(null);
-    Arguments.require(
-        key != null, "the API key is missing; hint: set EVERMIND_API_KEY, or use Builder.apiKey");
-    return Arguments.token("the API key", key, 1_024);
+  Reloadable<String> resolveApiKey() {
+    String missing =
+        "the API key is missing; hint: set EVERMIND_API_KEY or EVERMIND_API_KEY_FILE, or use Builder.apiKey";
+    return Optional.ofNullable(apiKey)
+        .or(() -> variable("EVERMIND_API_KEY").map(key -> Reloadable.of(checkApiKey(key))))
+        .or(() -> variable("EVERMIND_API_KEY_FILE").map(file -> apiKeyFile(Path.of(file))))
+        .orElseThrow(() -> new IllegalArgumentException(missing));
   }
 
   /** Returns the owner, or null if the default is unknown or the server would reject it. */
-  public String resolveOwner() {
+  String resolveOwner() {
     if (owner != null) {
       return owner;
     }
@@ -83,23 +110,26 @@ public final class Settings {
   }
 
   /** Creates a transport, whose API key may be null. */
-  public Transport connect(String key) {
+  Transport connect(Reloadable<String> key) {
     List<String> urls = endpoints;
     if (urls == null) {
       String[] listed = variable("EVERMIND_BASE_URL").orElse(DEV_ENDPOINTS).split(",");
       urls = parseEndpoints(Arrays.stream(listed).filter(url -> !url.isBlank()).toList());
     }
     boolean usesTls = urls.stream().anyMatch(url -> url.startsWith("https:"));
-    return new Transport(urls, key, usesTls ? resolveTls() : null);
+    Sender sender = new Sender(key, usesTls ? resolveTls() : Reloadable.of(null));
+    return new Transport(urls, sender, timeout, telemetry);
   }
 
-  private SSLContext resolveTls() {
+  private Reloadable<SSLContext> resolveTls() {
     if (tls != null) {
       return tls;
     }
     Optional<String> file = variable("EVERMIND_CA_FILE");
     try {
-      return file.isPresent() ? trusting(Path.of(file.get())) : SSLContext.getDefault();
+      return file.isPresent()
+          ? caFile(Path.of(file.get()))
+          : Reloadable.of(SSLContext.getDefault());
     } catch (NoSuchAlgorithmException e) {
       throw new IllegalStateException("the JVM has no default TLS context", e);
     }

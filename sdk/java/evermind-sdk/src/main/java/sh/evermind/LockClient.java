@@ -1,0 +1,124 @@
+package sh.evermind;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.errors.LockNotAcquiredException;
+import sh.evermind.errors.LockNotFoundException;
+import sh.evermind.errors.NotOwnerException;
+import sh.evermind.errors.OutcomeUnknownException;
+import sh.evermind.events.LeaderObserver;
+import sh.evermind.events.LockWatcher;
+import sh.evermind.events.WatchRequest;
+
+/**
+ * The calls of {@link Evermind}, as an interface for mocks and decorators. Later releases may add
+ * methods.
+ */
+public interface LockClient extends LockSource, AutoCloseable {
+  /**
+   * Opens a session, which the client keeps alive until it is closed.
+   *
+   * @param ttl the time for which the locks of a crashed client stay held: 1 s to 24 h
+   */
+  Session openSession(Duration ttl) throws InterruptedException;
+
+  /**
+   * Waits until this candidate leads an election, through outages of any length. The term lasts
+   * until the lock is lost or closed. An interrupt withdraws the candidate.
+   *
+   * @param request its key names the election, its owner is the value that observers see, and its
+   *     wait is ignored
+   * @throws LockNotAcquiredException if an operator evicted the candidate
+   */
+  HeldLock campaign(LockRequest request) throws InterruptedException;
+
+  /** Starts observing an election. It waits for the cluster through outages of any length. */
+  LeaderObserver observeLeader(String key) throws InterruptedException;
+
+  /**
+   * Starts watching locks. No change after the return is missed without a {@code lagged} event. It
+   * waits for the cluster through outages of any length.
+   */
+  LockWatcher watch(WatchRequest request) throws InterruptedException;
+
+  /**
+   * Acquires a lock for one lease, which is not renewed. Prefer {@link #lock(LockRequest)}. Check
+   * {@link Grant#remaining}: after a slow response it may already be zero.
+   *
+   * <p>After an interrupt or a failure the client releases a possible grant in the background,
+   * unless the request has a uuid, which may have held the lock before.
+   *
+   * @throws LockNotAcquiredException if the lock is still held after the wait (default: 5 s)
+   */
+  Grant acquire(LockRequest request) throws InterruptedException;
+
+  /** Like {@link #acquire}, with a future as from {@link #lockAsync}. */
+  CompletableFuture<Grant> acquireAsync(LockRequest request);
+
+  /**
+   * Adds time to the lease of a grant. The remaining lease may not exceed 24 h.
+   *
+   * @param key any key of the grant, without the client's prefix
+   * @return the time for which the lease is now certain to last
+   * @throws LockNotFoundException if the lock is free
+   * @throws NotOwnerException if the uuid does not hold the lock
+   * @throws LockLostException if the grant was force-released, or ended during the call
+   * @throws OutcomeUnknownException if the lease may or may not have been extended
+   */
+  Duration extend(String key, String uuid, Duration by) throws InterruptedException;
+
+  /** Like {@link #extend}, without blocking. */
+  CompletableFuture<Duration> extendAsync(String key, String uuid, Duration by);
+
+  /**
+   * Releases a grant, or cancels the wait of the uuid. After the timeout it is not repeated,
+   * because the uuid may acquire the lock again.
+   *
+   * @param key any key of the grant, without the client's prefix
+   * @throws LockNotFoundException if the lock is free
+   * @throws NotOwnerException if another uuid holds the lock
+   * @throws LockLostException if the grant was force-released
+   */
+  void release(String key, String uuid) throws InterruptedException;
+
+  /**
+   * Like {@link #release(String, String)}, but no client can acquire the lock for the time {@code
+   * after}: 0 to 24 h, and at most the remaining lease. The call does not wait for that.
+   */
+  void release(String key, String uuid, Duration after) throws InterruptedException;
+
+  /**
+   * Releases a grant within the client's timeout, even if the thread is interrupted.
+   *
+   * @param after the time for which no client can acquire the lock: 0 to 24 h, and at most the
+   *     remaining lease
+   * @return true if a node confirmed the release. Otherwise it is repeated in the background for up
+   *     to 24 h, unless the caller chose the uuid.
+   * @throws LockNotFoundException if the lock is free
+   * @throws NotOwnerException if another uuid holds the lock
+   * @throws LockLostException if the grant was force-released
+   */
+  boolean release(Grant grant, Duration after);
+
+  /** Like {@link #release(String, String)}, without blocking. */
+  CompletableFuture<Void> releaseAsync(String key, String uuid);
+
+  /** Returns the current holder of a lock, or empty if it is free. The read is linearizable. */
+  Optional<LockInfo> get(String key) throws InterruptedException;
+
+  /** Like {@link #get}, without blocking. */
+  CompletableFuture<Optional<LockInfo>> getAsync(String key);
+
+  /**
+   * Closes the client, and stops its threads. Calls in progress and later calls fail with the code
+   * {@code client_closed}, and all locks and sessions signal their loss.
+   *
+   * <p>Locks that the calling thread acquired are released. Other threads may still be working, so
+   * they get up to 2 s to release their locks, which otherwise expire. Releases in progress
+   * continue until the client's timeout has passed since this call.
+   */
+  @Override
+  void close();
+}

@@ -1,0 +1,77 @@
+package sh.evermind;
+
+import com.grack.nanojson.JsonObject;
+import java.time.Duration;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import sh.evermind.internal.Arguments;
+import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.Failure;
+import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.lease.Callers;
+import sh.evermind.internal.lease.Core;
+import sh.evermind.internal.lease.Release;
+import sh.evermind.internal.runtime.Moment;
+
+/** An extend, release or read with the meaning of its reply, for both forms of the call. */
+record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
+  static PlainCall<Duration> extend(Core core, String key, String uuid, Duration by) {
+    JsonObject body = new JsonObject();
+    body.put("key", Arguments.key(core.prefix, key));
+    body.put("uuid", Arguments.token("uuid", uuid, 128));
+    body.put("extendBy", Arguments.millis("by", by, 1, Arguments.DAY_MS));
+    return new PlainCall<>(
+        core,
+        core.task(Call.post(Call.EXTEND, body)),
+        reply -> {
+          reply.requireNumbers("expiresIn").orThrow();
+          core.plainGrants.extend(uuid, reply.deadline());
+          return reply.deadline().certainAt(Moment.now());
+        });
+  }
+
+  static PlainCall<Void> release(Core core, String key, String uuid, Duration after) {
+    Call call =
+        Release.call(
+            Arguments.key(core.prefix, key),
+            Arguments.token("uuid", uuid, 128),
+            Arguments.upToADay("after", after, 0));
+    Callers.Task request = core.task(call);
+    Callers.Task task =
+        done -> {
+          core.plainGrants.remove(uuid);
+          return request.start(done);
+        };
+    return new PlainCall<>(
+        core,
+        task,
+        reply -> {
+          core.reporter.emit(hook -> hook.released(key, Release.isConfirmed(reply)));
+          if (reply.failure() != Failure.ALREADY_RELEASED) {
+            reply.orThrow();
+          }
+          return null;
+        });
+  }
+
+  static PlainCall<Optional<LockInfo>> get(Core core, String key) {
+    Call call = Call.get("/v1/locks", Map.of("key", Arguments.key(core.prefix, key)));
+    return new PlainCall<>(
+        core,
+        core.task(call),
+        reply ->
+            reply.failedWith("lock_not_found")
+                ? Optional.empty()
+                : Optional.of(LockInfo.of(key, reply.requireNumbers("fencingToken").orThrow())));
+  }
+
+  T await() throws InterruptedException {
+    return result.apply(core.callers.await(task));
+  }
+
+  CompletableFuture<T> submit() {
+    return core.callers.submit(task, result);
+  }
+}

@@ -1,0 +1,142 @@
+package sh.evermind.internal.http;
+
+import java.io.IOException;
+import java.net.ConnectException;
+import java.net.InetSocketAddress;
+import java.net.Proxy;
+import java.net.Socket;
+import java.time.Duration;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLSocket;
+import org.apache.hc.core5.http.ClassicHttpRequest;
+import org.apache.hc.core5.http.ClassicHttpResponse;
+import org.apache.hc.core5.http.Header;
+import org.apache.hc.core5.http.HttpEntity;
+import org.apache.hc.core5.http.HttpException;
+import org.apache.hc.core5.http.config.Http1Config;
+import org.apache.hc.core5.http.impl.io.DefaultBHttpClientConnection;
+import org.apache.hc.core5.http.impl.io.HttpRequestExecutor;
+import org.apache.hc.core5.http.protocol.HttpCoreContext;
+import org.apache.hc.core5.io.Closer;
+import sh.evermind.internal.runtime.Moment;
+
+/**
+ * A blocking HTTP/1.1 connection, which connects when it is needed. One I/O thread uses it at a
+ * time, outside the monitor. Any thread may close it, which is how time limits are enforced.
+ */
+final class Connection {
+  private static final int RESPONSE_BYTES_MAX = 8 << 20;
+  private static final Http1Config LIMITS =
+      Http1Config.custom().setMaxLineLength(16_384).setMaxHeaderCount(128).build();
+  private static final HttpRequestExecutor EXECUTOR = new HttpRequestExecutor();
+
+  /** The check that the peer has not closed the connection takes 1 ms, so busy ones skip it. */
+  private static final Duration CHECK_AFTER = Duration.ofSeconds(2);
+
+  /** A NAT gateway may drop an idle connection without notice. */
+  private static final Duration IDLE_MAX = Duration.ofSeconds(60);
+
+  /** Closing a socket does not end the JDK's wait for a proxy's tunnel. */
+  private static final int TUNNEL_MAX_MS = 5_000;
+
+  final Route route;
+  private DefaultBHttpClientConnection http;
+  private Moment used;
+  private volatile Socket socket;
+  private volatile boolean isClosed;
+
+  /** A response, whose body is empty if it was too large. */
+  record Response(ClassicHttpResponse head, byte[] body) {
+    String header(String name) {
+      Header header = head.getFirstHeader(name);
+      return header == null ? "" : header.getValue();
+    }
+  }
+
+  Connection(Route route) {
+    this.route = route;
+  }
+
+  Response send(ClassicHttpRequest request, SSLContext tls) throws IOException, HttpException {
+    boolean isReusable = false;
+    try {
+      if (http == null || isStale()) {
+        connect(tls);
+      }
+      HttpCoreContext context = HttpCoreContext.create();
+      ClassicHttpResponse head = EXECUTOR.execute(request, http, context);
+      byte[] body = read(head.getEntity());
+      if (body.length > RESPONSE_BYTES_MAX) {
+        return new Response(head, new byte[0]);
+      }
+      used = Moment.now();
+      isReusable = EXECUTOR.keepAlive(request, head, http, context);
+      return new Response(head, body);
+    } finally {
+      if (!isReusable) {
+        http = null;
+        closeSocket();
+      }
+    }
+  }
+
+  boolean isReusable() {
+    return http != null && !isClosed;
+  }
+
+  /** Closes the TCP socket. Unlike closing the TLS socket, that never blocks. */
+  void close() {
+    isClosed = true;
+    closeSocket();
+  }
+
+  private boolean isStale() {
+    try {
+      return used.plus(CHECK_AFTER).isPast() && (used.plus(IDLE_MAX).isPast() || http.isStale());
+    } catch (IOException e) {
+      return true;
+    }
+  }
+
+  private void connect(SSLContext tls) throws IOException {
+    closeSocket();
+    socket = new Socket(route.isForwarded() ? Proxy.NO_PROXY : route.proxy());
+    if (isClosed) {
+      throw new ConnectException("the request was cancelled");
+    }
+    if (route.isForwarded() && route.proxy().address() instanceof InetSocketAddress proxy) {
+      socket.connect(new InetSocketAddress(proxy.getHostString(), proxy.getPort()));
+    } else {
+      socket.connect(route.address(), route.proxy() == Proxy.NO_PROXY ? 0 : TUNNEL_MAX_MS);
+    }
+    socket.setTcpNoDelay(true);
+    socket.setSoTimeout(0);
+    http = new DefaultBHttpClientConnection(LIMITS);
+    http.bind(route.usesTls() ? handshake(tls) : socket);
+  }
+
+  private Socket handshake(SSLContext tls) throws IOException {
+    String name = route.url().getHost();
+    int port = route.address().getPort();
+    var secure = (SSLSocket) tls.getSocketFactory().createSocket(socket, name, port, true);
+    SSLParameters parameters = secure.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    secure.setSSLParameters(parameters);
+    secure.startHandshake();
+    return secure;
+  }
+
+  private void closeSocket() {
+    Closer.closeQuietly(socket);
+  }
+
+  private static byte[] read(HttpEntity entity) throws IOException {
+    if (entity == null) {
+      return new byte[0];
+    }
+    long length = entity.getContentLength();
+    boolean fits = length >= 0 && length <= RESPONSE_BYTES_MAX;
+    return entity.getContent().readNBytes(fits ? (int) length : RESPONSE_BYTES_MAX + 1);
+  }
+}

@@ -1,0 +1,136 @@
+package sh.evermind.internal.http;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.ThreadLocalRandom;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
+
+/** One HTTP request in flight. */
+final class Exchange implements TimerGroup.Member {
+  private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
+
+  final Moment sent = Moment.now();
+
+  /** The share of the backoff. The operations have the same, so they are retried as a batch. */
+  final double jitter = ThreadLocalRandom.current().nextDouble();
+
+  /** True if the node may hold the request until a lock is free, or until there is an event. */
+  final boolean mayWait;
+
+  private final Transport transport;
+  private final Lane lane;
+  private final Connection connection;
+  private final Batch batch;
+  private Moment expiry;
+  private boolean hasMarkedSlow;
+
+  private Exchange(Transport transport, Lane lane, Connection connection, Batch batch) {
+    this.transport = transport;
+    this.lane = lane;
+    this.connection = connection;
+    this.batch = batch;
+    Attempt first = batch.attempts.get(0);
+    mayWait = batch.isSingle() && first.window.waits();
+    expiry = sent.plus(mayWait ? first.call.waitingRequestMax : RESPONSE_MAX);
+  }
+
+  static Exchange open(Transport transport, Lane lane, Connection connection, Batch batch) {
+    Exchange exchange = new Exchange(transport, lane, connection, batch);
+    transport.exchanges.add(exchange, exchange.expiry);
+    batch.attempts.forEach(attempt -> attempt.sentIn(exchange));
+    return exchange;
+  }
+
+  /** Sends the request and delivers its replies. It blocks, outside the monitor. */
+  void run() {
+    Sender.Result result = transport.sender.send(connection, batch.encode());
+    transport.monitor.run(() -> accept(result));
+  }
+
+  @Override
+  public Moment tick(Moment now) {
+    if (expiry.isAfter(now)) {
+      return expiry;
+    }
+    close();
+    // An acquire that waits has a successor by now, and its silence is no fault.
+    if (!mayWait || batch.attempts.get(0).call.isPoll()) {
+      markSlow();
+    }
+    batch.attempts.forEach(attempt -> attempt.complete(Reply.failed(Failure.UNANSWERED)));
+    return Moment.NEVER;
+  }
+
+  void expireAfter(Duration span) {
+    expiry = Moment.earlier(expiry, Moment.after(span));
+    transport.exchanges.wakeBy(expiry);
+  }
+
+  /** Marks the node as slow, once for all operations. */
+  void markSlow() {
+    if (!hasMarkedSlow) {
+      hasMarkedSlow = true;
+      transport.endpoints.markSlow(lane.endpoint);
+      if (transport.endpoints.count() == 1) {
+        // Behind a load balancer, the idle connections may lead to the same node.
+        lane.closeIdle();
+      }
+    }
+  }
+
+  /** A cancelled operation stays in its batch. The last cancellation closes the connection. */
+  void closeIfUnwanted() {
+    if (batch.attempts.stream().noneMatch(Attempt::isOpen)) {
+      close();
+    }
+  }
+
+  void close() {
+    if (transport.exchanges.remove(this)) {
+      connection.close();
+    }
+  }
+
+  private void accept(Sender.Result result) {
+    if (!transport.exchanges.remove(this)) {
+      return;
+    }
+    lane.giveBack(connection);
+    Reply whole = transport.sender.checkCluster(result);
+    List<Reply> replies = batch.decode(whole, result.secrets());
+    if (replies == null) {
+      lane.pauseBatches();
+      batch.attempts.forEach(attempt -> attempt.repeatAlone(whole));
+      return;
+    }
+    if (whole.status() == 0) {
+      // After a restart of the node, each idle connection would cost a retry.
+      lane.closeIdle();
+    }
+    judgeNode(replies);
+    for (int i = 0; i < replies.size(); i++) {
+      Reply reply = replies.get(i);
+      if (!batch.isSingle() && (reply.status() == 429 || reply.isQueued())) {
+        batch.attempts.get(i).repeatAlone(reply);
+      } else {
+        batch.attempts.get(i).complete(reply);
+      }
+    }
+  }
+
+  private void judgeNode(List<Reply> replies) {
+    for (Reply reply : replies) {
+      if (reply.failure() == null
+          || !(reply.failure().isTemporary() || reply.failure().isForeign())) {
+        transport.endpoints.markHealthy(lane.endpoint);
+        return;
+      }
+    }
+    markSlow();
+    String why = replies.get(0).failure().message();
+    transport.reporter.log(
+        Level.DEBUG, "a request to " + lane.endpoint.url + " failed: " + why, null);
+  }
+}

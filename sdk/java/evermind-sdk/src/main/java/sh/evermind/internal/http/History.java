@@ -1,0 +1,89 @@
+package sh.evermind.internal.http;
+
+import java.util.HashSet;
+import java.util.Set;
+
+/** The conclusions from the failed and unanswered attempts of a call. */
+final class History {
+  private final Call call;
+  private final Set<Endpoint> failedAt = new HashSet<>();
+  private Failure last = Failure.UNANSWERED;
+
+  /** A failure that is final once every node has failed: a lost cursor, or a bad certificate. */
+  private Failure persistent;
+
+  /** True if an attempt may have taken effect. */
+  private boolean isUncertain;
+
+  /** True if an attempt under the current client id may have reached the cluster. */
+  private boolean hasReached;
+
+  /** True if the call may have taken effect under a client id that it no longer uses. */
+  private boolean wasForgotten;
+
+  private boolean hasMismatched;
+
+  History(Call call) {
+    this.call = call;
+  }
+
+  /** Returns true if the cluster has dropped the client id, or a clone of this process uses it. */
+  boolean needsNewId(Failure failure) {
+    return call.isNumbered()
+        && (failure.isForgotten() || (failure.is("idempotency_mismatch") && !hasMismatched));
+  }
+
+  /** Records a change of the client id. Returns false if the call must not be sent again. */
+  boolean recordNewId(Failure failure) {
+    // An extension must not be applied twice. A uuid acquires and releases a lock only once.
+    boolean mayRepeat = !(call.path.equals(Call.EXTEND) && (isUncertain || hasReached));
+    hasMismatched |= failure.is("idempotency_mismatch");
+    wasForgotten |= isUncertain;
+    hasReached = false;
+    return mayRepeat;
+  }
+
+  void recordUnknownOutcome() {
+    isUncertain = true;
+  }
+
+  /** Forgets the failures, which no longer explain a timeout. */
+  void recordWaiting() {
+    last = Failure.UNANSWERED;
+    persistent = null;
+    failedAt.clear();
+  }
+
+  void record(Endpoint endpoint, Failure failure) {
+    isUncertain |= !failure.hadNoEffect();
+    hasReached |= failure.status() != 421 && !failure.wasNeverSent();
+    failedAt.add(endpoint);
+    // A response explains more than a broken connection.
+    if (failure.status() > 0 || last.status() == 0) {
+      last = failure;
+    }
+    if (failure.status() == 410 || (failure.isUntrusted() && call.deliveries == 0)) {
+      persistent = failure;
+    } else if (persistent != null && persistent.isUntrusted() && call.deliveries > 0) {
+      persistent = null;
+    }
+    call.onFailure.accept(last);
+  }
+
+  /** Returns true if another attempt at this endpoint is pointless. */
+  boolean excludes(Endpoint endpoint) {
+    return persistent != null && failedAt.contains(endpoint);
+  }
+
+  /** Returns the failure for a call that gives up. */
+  Failure failure() {
+    return persistent == null ? last : persistent;
+  }
+
+  /** Returns the outcome of the call for its final reply. */
+  Reply interpret(Reply reply) {
+    boolean isGone = reply.failedWith("lock_not_found") || reply.failedWith("not_owner");
+    boolean wasReleased = isGone && wasForgotten && call.path.equals(Call.RELEASE);
+    return wasReleased ? Reply.failed(Failure.ALREADY_RELEASED) : reply;
+  }
+}

@@ -1,0 +1,165 @@
+package sh.evermind.internal.lease;
+
+import static sh.evermind.internal.runtime.Durations.max;
+
+import com.grack.nanojson.JsonObject;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import sh.evermind.internal.http.Call;
+import sh.evermind.internal.http.Failure;
+import sh.evermind.internal.http.Reply;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.TimerGroup;
+
+/**
+ * A release, a clean-up or the closing of a session. It is repeated until the cluster confirms it,
+ * or the lease or session has ended. Its callers wait for at most the client's timeout.
+ */
+public final class Release implements TimerGroup.Member {
+  /** Beyond this many, a release ends with its call, and leaves the lock to expire. */
+  private static final int BACKGROUND_MAX = 16_384;
+
+  /** The pause after a refusal that the transport does not retry, such as a proxy's 4xx. */
+  private static final Duration AGAIN = Duration.ofMillis(500);
+
+  private final Core core;
+  private final Supplier<Call> request;
+  private final String key;
+  private final KeptSession session;
+  private final Moment answerAt;
+  private final Moment end;
+  private final List<Consumer<Reply>> callers = new ArrayList<>(2);
+  private Reply answer;
+  private Failure trouble = Failure.UNANSWERED;
+  private Moment againAt = Moment.NEVER;
+  private Runnable cancel = () -> {};
+  private boolean isOver;
+
+  private Release(
+      Core core, Supplier<Call> request, String key, Duration lease, KeptSession session) {
+    this.core = core;
+    this.request = request;
+    this.key = key;
+    this.session = session;
+    answerAt = Moment.after(core.transport.timeout);
+    end = Moment.after(max(lease, core.transport.timeout));
+  }
+
+  /**
+   * Starts a release.
+   *
+   * @param key the key for the log and the hook, or null to report nothing
+   * @param lease the longest time for which the grant can last
+   * @param session the session whose end also ends the grant, or null
+   */
+  static Release start(
+      Core core, Supplier<Call> request, String key, Duration lease, KeptSession session) {
+    Release release = new Release(core, request, key, lease, session);
+    core.releases.add(release, release.answerAt);
+    release.send();
+    return release;
+  }
+
+  /** Returns the request of a release. One key is enough for a multi-key grant. */
+  public static Call call(String key, String uuid, Duration after) {
+    JsonObject body = new JsonObject(Map.of("key", key, "uuid", uuid));
+    if (!after.isZero()) {
+      body.put("after", after.toMillis());
+    }
+    return Call.post(Call.RELEASE, body);
+  }
+
+  /** Reports the first outcome. The returned task does nothing: a release cannot be cancelled. */
+  public Runnable await(Consumer<Reply> done) {
+    if (answer == null) {
+      callers.add(done);
+    } else {
+      done.accept(answer);
+    }
+    return () -> {};
+  }
+
+  @Override
+  public Moment tick(Moment now) {
+    boolean isLate = !answerAt.isAfter(now);
+    if (isLate) {
+      answer(Reply.failed(trouble));
+      boolean isSurplus = core.releases.size() > BACKGROUND_MAX;
+      if (isSurplus && session != null) {
+        // Only the end of the session can free the lock now.
+        session.lose(Failure.of("lock_lost", "too many releases are unconfirmed"));
+      }
+      if (isSurplus || !end.isAfter(now) || (session != null && session.hasEnded())) {
+        giveUp();
+        return Moment.NEVER;
+      }
+    }
+    if (!againAt.isAfter(now)) {
+      send();
+    }
+    return Moment.earlier(againAt, isLate ? now.plus(AGAIN) : answerAt);
+  }
+
+  void giveUp() {
+    finish(Reply.failed(trouble));
+    cancel.run();
+  }
+
+  void sendLater() {
+    againAt = Moment.after(AGAIN);
+    core.releases.wakeBy(againAt);
+  }
+
+  private void send() {
+    againAt = Moment.NEVER;
+    Call call = request.get().until(end);
+    call.onFailure(failure -> trouble = failure);
+    cancel = core.transport.start(call, this::accept);
+  }
+
+  private void accept(Reply reply) {
+    Failure failure = reply.failure();
+    // After a 401, the API key file may get a new key.
+    if (failure == null
+        || failure == Failure.CLOSED
+        || !(failure.mayLeaveGrant() || failure.status() == 401)) {
+      finish(reply);
+    } else if (!isOver) {
+      trouble = failure;
+      answer(reply);
+      sendLater();
+    }
+  }
+
+  private void finish(Reply reply) {
+    core.releases.remove(this);
+    if (!isOver && key != null) {
+      core.reporter.emit(hook -> hook.released(key, isConfirmed(reply)));
+    }
+    isOver = true;
+    answer(reply);
+  }
+
+  private void answer(Reply reply) {
+    if (answer == null) {
+      answer = reply;
+      if (key != null && !isConfirmed(reply)) {
+        core.reporter.warn(
+            "the release of the lock \""
+                + key
+                + "\" is not confirmed: "
+                + reply.failure().message());
+      }
+      callers.forEach(caller -> caller.accept(reply));
+    }
+  }
+
+  /** Returns true if the cluster reports that the uuid no longer holds the lock. */
+  public static boolean isConfirmed(Reply reply) {
+    return reply.failure() == null || reply.failure().isDecision();
+  }
+}

@@ -1,0 +1,2 @@
+/** The clocks, threads, timers and log of a client. Not public API. */
+package sh.evermind.internal.runtime;

@@ -1,0 +1,48 @@
+package sh.evermind.tests;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.ProxySelector;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+
+/** An HTTP proxy that connects each {@code CONNECT} request to one local port. */
+final class Tunnel implements AutoCloseable {
+  private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+
+  Tunnel(int port) throws IOException {
+    Threads.start(
+        () -> {
+          while (true) {
+            Socket client = listener.accept();
+            Threads.start(() -> forward(client, port));
+          }
+        });
+  }
+
+  ProxySelector selector() {
+    return ProxySelector.of((InetSocketAddress) listener.getLocalSocketAddress());
+  }
+
+  @Override
+  public void close() throws IOException {
+    listener.close();
+  }
+
+  private static long forward(Socket client, int port) throws IOException {
+    try (client;
+        Socket node = new Socket("127.0.0.1", port)) {
+      var head =
+          new BufferedReader(
+              new InputStreamReader(client.getInputStream(), StandardCharsets.US_ASCII));
+      head.lines().anyMatch(String::isEmpty);
+      client.getOutputStream().write("HTTP/1.1 200 OK\r\n\r\n".getBytes(StandardCharsets.US_ASCII));
+      Threads.start(() -> node.getInputStream().transferTo(client.getOutputStream()));
+      return client.getInputStream().transferTo(node.getOutputStream());
+    }
+  }
+}
