@@ -1,5 +1,6 @@
 """The driver of the blocking API: a thread for each command, and Ctrl-C to cancel it."""
 
+import contextlib
 import contextvars
 import ctypes
 import json
@@ -8,6 +9,7 @@ import threading
 import time
 from concurrent.futures import Future
 from functools import partial
+from queue import Queue
 from typing import Any
 
 from protocol import (
@@ -18,6 +20,7 @@ from protocol import (
     report_event,
     report_leader,
     seconds,
+    settings,
     terms,
     write,
 )
@@ -25,11 +28,12 @@ from protocol import (
 import evermind
 
 client: evermind.Client
-endpoints: list[str]
+options: dict[str, Any]
 threads: dict[str, threading.Thread] = {}
 outcomes: dict[str, Future[None]] = {}
 handles: dict[str, Any] = {}
-ends: dict[str, threading.Event] = {}
+# A routine takes nested locks from its inbox, until `None` ends it.
+inboxes: dict[str, Queue[Any]] = {}
 contexts: dict[str, contextvars.Context] = {}
 
 
@@ -42,12 +46,26 @@ def interrupt(name: str) -> None:
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, ctypes.py_object(KeyboardInterrupt))
 
 
+def settle(call: Any, future: Future[Any]) -> None:
+    try:
+        future.set_result(call())
+    except Exception as error:
+        future.set_exception(error)
+
+
 def hold(command: Command, create: Any) -> None:
-    name, end = command["id"], threading.Event()
-    with create(on_lost=lambda _: end.set()) as held:
-        handles[name], ends[name], contexts[name] = held, end, contextvars.copy_context()
+    name, inbox = command["id"], Queue[Any]()
+    with contextlib.ExitStack() as stack:
+        enter: Any = partial(stack.enter_context, create(on_lost=lambda _: inbox.put(None)))
+        if "inside" in command and not command.get("spawned"):
+            entered = Future[Any]()
+            inboxes[command["inside"]].put((enter, entered))
+            enter = entered.result
+        held = enter()
+        handles[name], inboxes[name], contexts[name] = held, inbox, contextvars.copy_context()
         write(name, "ok", **describe(held))
-        end.wait()
+        while job := inbox.get():
+            settle(*job)
         if held.lost.is_set():
             write(name, "lost")
         if command.get("fail"):
@@ -55,13 +73,13 @@ def hold(command: Command, create: Any) -> None:
 
 
 def run(command: Command) -> dict[str, Any] | None:
-    global client, endpoints
+    global client, options
     name, key, of = command["id"], command.get("key", ""), command.get("of", "")
     match command["op"]:
         case "connect":
-            endpoints = command["endpoints"]
-            client = evermind.Client(endpoints, api_key=command["apiKey"])
-            return {"batches": True}
+            options = settings(command)
+            client = evermind.Client(**options)
+            return {"batches": True, "refusesReentry": True}
         case "acquire":
             return describe(client.acquire(**terms(command)))
         case "extend":
@@ -82,8 +100,8 @@ def run(command: Command) -> dict[str, Any] | None:
             return {"remaining": session.remaining() * 1000}
         case "remaining":
             return {"remaining": handles[of].remaining() * 1000}
-        case "end" if of in ends:
-            ends[of].set()
+        case "end" if of in inboxes:
+            inboxes[of].put_nowait(None)
             outcomes[of].result()
         case "end":
             handles[of].close()
@@ -97,7 +115,9 @@ def run(command: Command) -> dict[str, Any] | None:
         case "cancel":
             interrupt(of)
         case "createKey":
-            evermind.create_api_key(command["licenceKey"], endpoints)
+            evermind.create_api_key(
+                command["licenceKey"], options["endpoints"], timeout=options["timeout"]
+            )
         case "close":
             client.close()
     return None
@@ -110,11 +130,11 @@ def report(command: Command) -> None:
     except BaseException as error:
         outcomes[name].set_exception(error)
         # The outcome of a routine is the result of `end`.
-        if name not in ends:
+        if name not in inboxes:
             report_error(name, error)
     else:
         outcomes[name].set_result(None)
-        if name not in ends:
+        if name not in inboxes:
             write(name, "ok", **(result or {}))
 
 
@@ -131,15 +151,19 @@ def start(command: Command) -> threading.Thread:
 
 def start_together(commands: list[Command]) -> None:
     """Threads cannot start at once, so the client's thread is paused until all calls wait."""
-    runner, _ = client._engine.started()
+    runtime, _ = client._engine.started()
     paused, resume = threading.Event(), threading.Event()
-    runner._post(paused.set)
-    runner._post(resume.wait)
+
+    def pause() -> None:
+        paused.set()
+        resume.wait()
+
+    runtime.post(pause)
     paused.wait()
     for command in commands:
-        count = len(runner._inbox)
+        count = len(runtime._inbox)
         thread = start(command)
-        while thread.is_alive() and len(runner._inbox) == count:
+        while thread.is_alive() and len(runtime._inbox) == count:
             time.sleep(0.0001)
     resume.set()
 

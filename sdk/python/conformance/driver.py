@@ -1,6 +1,7 @@
 """The driver of `evermind.aio`. tests/conformance/README.md defines the protocol."""
 
 import asyncio
+import contextlib
 import contextvars
 import json
 import sys
@@ -15,6 +16,7 @@ from protocol import (
     report_event,
     report_leader,
     seconds,
+    settings,
     terms,
     write,
 )
@@ -22,10 +24,11 @@ from protocol import (
 from evermind import aio
 
 client: aio.Client
-endpoints: list[str]
+options: dict[str, Any]
 tasks: dict[str, asyncio.Task[Any]] = {}
 handles: dict[str, Any] = {}
-ends: dict[str, asyncio.Event] = {}
+# A routine takes nested locks from its inbox, until `None` ends it.
+inboxes: dict[str, asyncio.Queue[Any]] = {}
 contexts: dict[str, contextvars.Context] = {}
 followers: set[asyncio.Task[Any]] = set()
 
@@ -36,14 +39,28 @@ def when_set(event: asyncio.Event, action: Any) -> None:
     task.add_done_callback(lambda _: task.cancelled() or action())
 
 
+async def settle(call: Any, future: asyncio.Future[Any]) -> None:
+    try:
+        future.set_result(await call)
+    except Exception as error:
+        future.set_exception(error)
+
+
 async def hold(command: Command, lock: aio.Lock) -> None:
     name = command["id"]
-    async with lock as held:
-        handles[name], ends[name] = held, asyncio.Event()
+    async with contextlib.AsyncExitStack() as stack:
+        entering: Any = stack.enter_async_context(lock)
+        if "inside" in command and not command.get("spawned"):
+            entered = asyncio.get_running_loop().create_future()
+            inboxes[command["inside"]].put_nowait((entering, entered))
+            entering = entered
+        held = await entering
+        handles[name], inboxes[name] = held, asyncio.Queue()
         contexts[name] = contextvars.copy_context()
         write(name, "ok", **describe(held))
         try:
-            await ends[name].wait()
+            while job := await inboxes[name].get():
+                await settle(*job)
         except asyncio.CancelledError:
             # The routine ends normally, as the protocol requires.
             write(name, "lost")
@@ -52,13 +69,13 @@ async def hold(command: Command, lock: aio.Lock) -> None:
 
 
 async def run(command: Command) -> dict[str, Any] | None:
-    global client, endpoints
+    global client, options
     name, key, of = command["id"], command.get("key", ""), command.get("of", "")
     match command["op"]:
         case "connect":
-            endpoints = command["endpoints"]
-            client = aio.Client(endpoints, api_key=command["apiKey"])
-            return {"batches": True}
+            options = settings(command)
+            client = aio.Client(**options)
+            return {"batches": True, "refusesReentry": True}
         case "acquire":
             return describe(await client.acquire(**terms(command)))
         case "extend":
@@ -80,8 +97,8 @@ async def run(command: Command) -> dict[str, Any] | None:
             return {"remaining": session.remaining() * 1000}
         case "remaining":
             return {"remaining": handles[of].remaining() * 1000}
-        case "end" if of in ends:
-            ends[of].set()
+        case "end" if of in inboxes:
+            inboxes[of].put_nowait(None)
             await tasks[of]
         case "end":
             await handles[of].aclose()
@@ -93,7 +110,9 @@ async def run(command: Command) -> dict[str, Any] | None:
             async for leader in client.observe(key):
                 report_leader(name, leader)
         case "createKey":
-            await aio.create_api_key(command["licenceKey"], endpoints)
+            await aio.create_api_key(
+                command["licenceKey"], options["endpoints"], timeout=options["timeout"]
+            )
         case "close":
             await client.aclose()
     return None
@@ -101,7 +120,7 @@ async def run(command: Command) -> dict[str, Any] | None:
 
 def finish(name: str, task: asyncio.Task[Any]) -> None:
     error = asyncio.CancelledError() if task.cancelled() else task.exception()
-    if name in ends:
+    if name in inboxes:
         # The outcome of a routine is the result of `end`.
         return
     if error:

@@ -59,6 +59,7 @@ def report_leader(name: str, leader: evermind.Leader | None) -> None:
 
 def describe(lease: evermind.Lease) -> dict[str, Any]:
     return {
+        "key": lease.key,
         "fencingToken": lease.fencing_token,
         "fenceFrom": lease.fence_from,
         "uuid": lease.uuid,
@@ -81,3 +82,21 @@ def terms(command: Command) -> dict[str, Any]:
         "shared": command.get("mode") == "shared",
         "limit": command.get("limit"),
     }
+
+
+def settings(command: Command) -> dict[str, Any]:
+    def hook(event: evermind.TelemetryEvent) -> None:
+        fields = {"key": event.key, "waited": event.waited * 1000, "granted": not event.error}
+        write(command["id"], "telemetry", event=event.type, **fields)
+        raise RoutineError
+
+    options = {
+        "endpoints": command.get("endpoints"),
+        "api_key": command.get("apiKey"),
+        "timeout": seconds(command, "timeout"),
+        "prefix": command.get("prefix"),
+        "check_reentry": command.get("reentryCheck"),
+        "telemetry": hook if command.get("telemetry") else None,
+        "traceparent": lambda: command.get("traceparent"),
+    }
+    return {name: value for name, value in options.items() if value is not None}

@@ -23,6 +23,8 @@ from evermind._errors import (
 )
 from evermind._options import LockOptions
 from evermind._records import Event, Holder, Leader, Lease, LockInfo
+from evermind._telemetry import TelemetryEvent
+from evermind._version import __version__
 
 # In the order of the reference documentation.
 __all__ = [  # noqa: RUF022
@@ -36,6 +38,7 @@ __all__ = [  # noqa: RUF022
     "Holder",
     "Event",
     "Leader",
+    "TelemetryEvent",
     "create_api_key",
     "EvermindError",
     "LockNotAcquired",
@@ -50,4 +53,5 @@ __all__ = [  # noqa: RUF022
     "OutcomeUnknown",
     "InvalidRequest",
     "ClientClosed",
+    "__version__",
 ]

@@ -8,17 +8,26 @@ from collections.abc import Iterable
 from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
+from evermind._setting import FileSetting
+from evermind._telemetry import Telemetry
+from evermind._time import DAY, Duration, seconds
+
 Endpoints: TypeAlias = str | Iterable[str] | None
-CaFile: TypeAlias = str | os.PathLike[str] | None
+FilePath: TypeAlias = str | os.PathLike[str] | None
 
 _DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
 _OWNER_MAX = 128
+_API_KEY_MAX = 4096
 
 
 class Config:
     """The addresses of a cluster, and the trust in its certificates."""
 
-    def __init__(self, endpoints: Endpoints, ca_file: CaFile) -> None:
+    prefix = ""
+    telemetry = Telemetry()
+
+    def __init__(self, endpoints: Endpoints, ca_file: FilePath, timeout: Duration) -> None:
+        self.timeout = seconds("timeout", timeout, 0.001, DAY)
         if endpoints is None:
             endpoints = _variable("EVERMIND_BASE_URL") or _DEV
         if isinstance(endpoints, str):
@@ -30,9 +39,13 @@ class Config:
         if any(url.scheme == "https" for url in self.urls):
             ca_file = ca_file or _variable("EVERMIND_CA_FILE")
             try:
-                self.tls = ssl.create_default_context(cafile=ca_file)
+                self.tls = FileSetting(_load_ca, ca_file)
             except OSError as error:
                 raise ValueError(f"cannot load the CA file {ca_file}: {error}") from error
+
+    def api_key(self, refresh: bool = False) -> str:
+        """Return the API key, if any. `refresh` checks its file now."""
+        return ""
 
 
 class ClientConfig(Config):
@@ -41,24 +54,37 @@ class ClientConfig(Config):
     def __init__(
         self,
         endpoints: Endpoints,
-        ca_file: CaFile,
+        ca_file: FilePath,
+        timeout: Duration,
+        *,
         api_key: str | None,
+        api_key_file: FilePath,
         prefix: str,
         owner: str | None,
+        check_reentry: bool,
+        telemetry: Telemetry,
     ) -> None:
-        super().__init__(endpoints, ca_file)
-        if api_key is None:
+        super().__init__(endpoints, ca_file, timeout)
+        if api_key is None and not api_key_file:
             api_key = _variable("EVERMIND_API_KEY")
-        if not isinstance(api_key, str) or not re.fullmatch("[!-~]+", api_key):
-            raise ValueError(
-                "the API key is missing or malformed: pass api_key or set EVERMIND_API_KEY, "
-                "which `evermind dev` prints"
-            )
+            api_key_file = _variable("EVERMIND_API_KEY_FILE")
+        self._api_key: str | FileSetting[str]
+        if api_key is None and api_key_file:
+            try:
+                self._api_key = FileSetting(_load_api_key, api_key_file)
+            except (OSError, ValueError) as error:
+                raise ValueError(f"cannot load the API key file {api_key_file}: {error}") from error
+        else:
+            self._api_key = _check_api_key(api_key)
         if not isinstance(prefix, str):
             raise TypeError(f"prefix must be a str, not {type(prefix).__name__}")
-        self.api_key = api_key
         self.prefix = prefix
         self.owner = owner if owner is None else label("owner", owner)
+        self.check_reentry = check_reentry
+        self.telemetry = telemetry
+
+    def api_key(self, refresh: bool = False) -> str:
+        return self._api_key if isinstance(self._api_key, str) else self._api_key.get(refresh)
 
 
 def default_owner() -> str | None:
@@ -77,6 +103,24 @@ def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") 
     if not value or has_control or len(whole.encode()) > bytes_max:
         raise ValueError(f"{name} must be 1 to {bytes_max} bytes without control characters")
     return whole
+
+
+def _load_ca(path: str | None) -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=path)
+
+
+def _load_api_key(path: str) -> str:
+    with open(path, encoding="latin-1") as file:
+        return _check_api_key(file.read(_API_KEY_MAX).strip())
+
+
+def _check_api_key(api_key: object) -> str:
+    if not isinstance(api_key, str) or not re.fullmatch("[!-~]+", api_key):
+        raise ValueError(
+            "the API key is missing or malformed: pass api_key or set EVERMIND_API_KEY, "
+            "which `evermind dev` prints"
+        )
+    return api_key
 
 
 def _variable(name: str) -> str | None:

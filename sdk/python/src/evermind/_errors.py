@@ -61,7 +61,7 @@ class RateLimited(EvermindError):
 
 
 class Unavailable(EvermindError):
-    """No node served the call within 30 s. An unanswered request may have taken effect."""
+    """No node served the call in time. An unanswered request may have taken effect."""
 
 
 class OutcomeUnknown(EvermindError):
@@ -112,6 +112,13 @@ def is_unsure(error: EvermindError) -> bool:
     status = error.status or 0
     # A proxy's refusal, such as a 404 while it reloads, says nothing about the lock.
     return not 400 <= status < 500 or status in (408, 421, 429) or error.code.startswith("http_")
+
+
+def is_deliberate(cause: BaseException | None) -> bool:
+    """Return `True` if the application has caused a loss, by closing its client or session."""
+    if not isinstance(cause, EvermindError):
+        return False
+    return cause.code in ("client_closed", "session_closed") or is_deliberate(cause.__cause__)
 
 
 def closed() -> ClientClosed:

@@ -68,6 +68,8 @@ class Terms:
             self.keys = tuple(sorted({full_key(prefix, each) for each in key}))
             if not 1 <= len(self.keys) <= _KEYS_MAX:
                 raise ValueError(f"a lock needs 1 to {_KEYS_MAX} keys, not {len(self.keys)}")
+        self.names = tuple(each.removeprefix(prefix) for each in self.keys) if prefix else self.keys
+        """The keys without the prefix."""
         body: dict[str, Any] = {"keys": self.keys} if self.keys[1:] else {"key": self.keys[0]}
         self.body = body
         wait = options.get("wait")
@@ -100,6 +102,21 @@ class Terms:
 def full_key(prefix: str, key: Any) -> str:
     """Validate a key, and return it with the client's prefix."""
     return label("a key", key, _KEY_MAX, prefix)
+
+
+def without_prefix(prefix: str, fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return an event or an error of the API, with the client's prefix removed from its keys."""
+    if not prefix:
+        return fields
+    result = dict(fields)
+    for name, value in fields.items():
+        if name == "key" and isinstance(value, str):
+            result[name] = value.removeprefix(prefix)
+        elif name == "keys" and isinstance(value, list):
+            result[name] = [str(each).removeprefix(prefix) for each in value]
+        elif name in ("holder", "config") and isinstance(value, dict):
+            result[name] = without_prefix(prefix, value)
+    return result
 
 
 def check_uuid(uuid: str, length_max: int = 128) -> str:

@@ -15,9 +15,9 @@ class Lease:
     ) -> None:
         """@private"""  # noqa: D415
         self.key: str = keys[0]
-        """The lock's key, with the client's prefix. With several keys, the first."""
+        """The lock's key, without the client's prefix. With several keys, the first."""
         self.keys = keys
-        """All keys of the grant, with the client's prefix."""
+        """All keys of the grant, without the client's prefix."""
         self.uuid = uuid
         """The holder's id. Keep it secret: it authorizes extending and releasing the lock."""
         self.fencing_token = fencing_token
@@ -63,7 +63,7 @@ class LockInfo(Holder):
     """The state of a lock that is held. The inherited fields describe its oldest holder."""
 
     key: str
-    """The lock's key, with the client's prefix."""
+    """The lock's key, without the client's prefix."""
     waiting: int
     """The length of the lock's queue."""
     shared: bool
@@ -94,7 +94,7 @@ class Event:
     A snapshot consists of `held` events and one `progress`. `lagged` marks a gap in the stream.
     """
     key: str | None
-    """The lock's key, with the client's prefix."""
+    """The lock's key, without the client's prefix."""
     fencing_token: int | None
     """The token of the grant that the event is about."""
     owner: str | None

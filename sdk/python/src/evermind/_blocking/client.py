@@ -3,44 +3,53 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Coroutine, Generator, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable, Generator, Iterable, Mapping
+from typing import TYPE_CHECKING, Any
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.lock import Lock
-from evermind._blocking.runner import Runner
+from evermind._blocking.runtime import ThreadRuntime
 from evermind._blocking.session import Session
-from evermind._config import CaFile, ClientConfig, Config, Endpoints
+from evermind._config import ClientConfig, Config, Endpoints, FilePath
 from evermind._core import leased, plain
-from evermind._core.acquire import abandon
+from evermind._core.acquire import Acquire
 from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
 from evermind._errors import LockLost
+from evermind._http.transport import Transport
 from evermind._options import Keys, LockOptions, Terms, session_body
 from evermind._records import Event, Leader, Lease, LockInfo
+from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import Duration
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-T = TypeVar("T")
-
 
 class Client:
     """A client of one Evermind cluster, for threads. As a context manager, it closes at the end.
 
-    It starts one private thread on first use. Threads may share it, and it may be used after a
-    fork. Calls are retried for 30 s on all endpoints, take effect once, and then raise an
-    `EvermindError`. All times are seconds or a `timedelta`.
+    A call does its I/O on the calling thread. One background thread, which starts on first use,
+    renews leases and sends the batches of concurrent calls. Threads may share the client, it may
+    be used after a fork, and pickling it copies its settings, including the API key. Calls are
+    retried on all endpoints, and take effect once. All times are seconds or a `timedelta`.
 
     Args:
         endpoints: The URLs of some or all nodes, as a list or separated by commas. Default:
             `EVERMIND_BASE_URL`, or else the nodes of `evermind dev`.
-        api_key: Default: `EVERMIND_API_KEY`.
+        api_key: Default: `EVERMIND_API_KEY`, unless there is an `api_key_file`.
         ca_file: A PEM file with the CA for `https`. Default: `EVERMIND_CA_FILE`, or else the
-            system's CAs.
-        prefix: Added to every key.
+            system's CAs. It is read again when it changes.
+        prefix: Added to every key of a call, and removed from every key of a result.
         owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid`.
+        timeout: The time after its wait at which a call raises `Unavailable` or `OutcomeUnknown`:
+            1 ms to 24 h.
+        api_key_file: A file with the API key, which is read again when it changes. Default:
+            `EVERMIND_API_KEY_FILE`, unless there is an API key.
+        check_reentry: `False` lets an acquire wait for an enclosing block of its own thread.
+        telemetry: Gets a `TelemetryEvent` for each acquire, on the calling thread, and for each
+            loss, retry and release, on a callback thread. Its errors are logged.
+        traceparent: Returns the caller's W3C trace context, which its requests then carry.
 
     Raises:
         ValueError: The API key is missing, or an argument is invalid.
@@ -51,11 +60,27 @@ class Client:
         endpoints: Endpoints = None,
         *,
         api_key: str | None = None,
-        ca_file: CaFile = None,
+        ca_file: FilePath = None,
         prefix: str = "",
         owner: str | None = None,
+        timeout: Duration = 3,
+        api_key_file: FilePath = None,
+        check_reentry: bool = True,
+        telemetry: Callable[[TelemetryEvent], object] | None = None,
+        traceparent: Callable[[], str | None] | None = None,
     ) -> None:
-        self._engine = Engine(ClientConfig(endpoints, ca_file, api_key, prefix, owner))
+        config = ClientConfig(
+            endpoints,
+            ca_file,
+            timeout,
+            api_key=api_key,
+            api_key_file=api_key_file,
+            prefix=prefix,
+            owner=owner,
+            check_reentry=check_reentry,
+            telemetry=Telemetry(telemetry, traceparent),
+        )
+        self._engine = Engine(config)
         self._prefix = prefix
 
     def lock(
@@ -70,7 +95,8 @@ class Client:
         Args:
             key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
                 granted together or not at all.
-            on_lost: Called once, on a thread of its own, if a grant is lost. Errors are logged.
+            on_lost: Called once, on one of 8 callback threads, if a grant is lost. Errors are
+                logged.
             **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
         """
         return Lock(self._engine, leased.take, Terms(self._prefix, key, options), on_lost)
@@ -89,7 +115,7 @@ class Client:
             name: The election's key.
             value: Shown to observers, such as an address: 1 to 128 bytes. Default: the owner.
             lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
-            on_lost: Called once, on a thread of its own, if leadership is lost.
+            on_lost: Called once, on one of 8 callback threads, if leadership is lost.
         """
         terms = Terms(self._prefix, name, {"owner": value, "lease": lease, "wait": math.inf})
         return Lock(self._engine, leased.campaign, terms, on_lost)
@@ -109,12 +135,14 @@ class Client:
             metadata: The default metadata of its locks.
         """
         body = session_body(ttl, owner, metadata)
-        runner, core = self._engine.started()
-
-        async def open_session() -> Session:
-            return Session(self._engine, runner, await KeptSession.open(core, body))
-
-        return runner.call(open_session, undo=lambda session: session._kept.discard())
+        runtime, core = self._engine.started()
+        kept = KeptSession(core)
+        try:
+            runtime.call(kept.open(body), core.config.telemetry.traceparent())
+            return Session(self._engine, runtime, kept)
+        except BaseException:
+            runtime.post(kept.discard)
+            raise
 
     def events(
         self,
@@ -152,13 +180,15 @@ class Client:
             LockNotAcquired: The lock is still held after the wait.
         """
         terms = Terms(self._prefix, key, options, uuid_max=128)
-        runner, core = self._engine.started()
-
-        def undo(lease: Lease) -> None:
-            if not terms.uuid:
-                abandon(core, lease.key, lease.uuid, None)
-
-        return runner.call(plain.acquire, core, terms, undo=undo)
+        runtime, core = self._engine.started()
+        call = Acquire(core, terms, terms.wait, is_plain=True)
+        try:
+            lease = runtime.call(plain.acquire(call), core.config.telemetry.traceparent())
+            call.succeed()
+        except BaseException as error:
+            call.fail(error)
+            raise
+        return lease
 
     def extend(self, key: str, uuid: str, by: Duration) -> float:
         """Add `by` to a lease, up to 24 h. Return the seconds for which it is certain to last.
@@ -167,7 +197,7 @@ class Client:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        return self._call(plain.extend, key, uuid, by)
+        return self._engine.call(plain.extend, key, uuid, by)
 
     def release(self, key: str, uuid: str, *, after: Duration = 0) -> None:
         """Release a lock. It stays closed for `after`, but not beyond its lease.
@@ -176,11 +206,11 @@ class Client:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        self._call(plain.release, key, uuid, after)
+        self._engine.call(plain.release, key, uuid, after)
 
     def get(self, key: str) -> LockInfo | None:
         """Return the state of a lock, or `None` if it is free. The read is linearizable."""
-        return self._call(plain.get, key)
+        return self._engine.call(plain.get, key)
 
     def force_release(self, key: str, fencing_token: int, *, reason: str | None = None) -> None:
         """Release the grant with this token, never a later grant. Needs the permission `force`.
@@ -190,17 +220,17 @@ class Client:
         Raises:
             LockNotFound: The lock is free.
         """
-        self._call(plain.force_release, key, fencing_token, reason)
+        self._engine.call(plain.force_release, key, fencing_token, reason)
 
     def close(self) -> None:
         """Fail all calls, release all renewed locks and sessions, and end the thread.
 
-        Every lock is reported as lost first. A `with` block gets 2 s to end; after that, its lock
-        and all sessions are left to expire. Takes at most 4 s, plus up to 10 s for each running
-        `on_lost` callback, and never fails. The interpreter's exit closes the client too.
+        Every lock is reported as lost first. A `with` block gets up to 2 s to end;
+        after that, its lock and all sessions are left to expire. Takes at most `timeout`, plus up
+        to 10 s each for running `on_lost` callbacks and hooks, and never fails. The interpreter's
+        exit closes the client too.
         """
-        self._engine.stop()
-        self._engine.join()
+        self._engine.close()
 
     def __enter__(self) -> Client:
         return self
@@ -208,13 +238,9 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _call(self, function: Callable[..., Coroutine[Any, Any, T]], *args: object) -> T:
-        runner, core = self._engine.started()
-        return runner.call(function, core, *args)
-
     def _watch(self, watcher: Watcher) -> Generator[Event, None, None]:
         while True:
-            for event in self._call(watcher.next_events):
+            for event in self._engine.call(watcher.next_events):
                 # Raises if the client was closed meanwhile.
                 self._engine.started()
                 yield event
@@ -224,9 +250,10 @@ def create_api_key(
     licence_key: str,
     endpoints: Endpoints = None,
     *,
-    ca_file: CaFile = None,
+    ca_file: FilePath = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
+    timeout: Duration = 3,
 ) -> str:
     """Create an API key, and return its secret, which cannot be read again.
 
@@ -236,14 +263,16 @@ def create_api_key(
         ca_file: As for `Client`.
         name: A display name.
         permissions: Some of `acquire`, `read` and `force`. Default: the first two.
+        timeout: The time limit in seconds.
 
     Raises:
         OutcomeUnknown: A key may have been created. The request is not repeated then.
     """
-    config = Config(endpoints, ca_file)
-    runner = Runner()
+    config = Config(endpoints, ca_file, timeout)
+    runtime = ThreadRuntime()
     try:
-        return runner.call(plain.create_api_key, config, licence_key, name, permissions)
+        transport = Transport(runtime, config)
+        return runtime.call(plain.create_api_key(transport, licence_key, name, permissions))
     finally:
-        runner.stop()
-        runner.join()
+        runtime.post(runtime.stop)
+        runtime.join(0)

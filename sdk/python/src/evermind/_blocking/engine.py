@@ -1,87 +1,80 @@
-"""The life of a blocking client's thread: its lazy start, forks, and the interpreter's exit."""
+"""The life of a blocking client's core: its lazy start, forks, and the interpreter's exit."""
 
 import atexit
 import os
 import threading
 import weakref
+from collections.abc import Callable
+from typing import Any, TypeVar
 
-from evermind._blocking.runner import Runner
+from evermind._blocking.runtime import ThreadRuntime
 from evermind._config import ClientConfig
 from evermind._core.core import Core
 from evermind._errors import closed
+from evermind._runtime import forks
+from evermind._runtime.task import Steps
 
-_engines: "weakref.WeakSet[Engine]" = weakref.WeakSet()
+T = TypeVar("T")
+
+_cores: "weakref.WeakSet[Core]" = weakref.WeakSet()
 
 
 class Engine:
-    """Owns the thread and the core of this process. It stops when nothing refers to it."""
-
-    _running: tuple[Runner, Core] | None
+    """Owns the core of this process, and replaces it after a fork or a failure."""
 
     def __init__(self, config: ClientConfig) -> None:
         self.config = config
         self._is_closed = False
-        self._reset()
-        _engines.add(self)
+        self._running: tuple[ThreadRuntime, Core] | None = None
+        self._mutexes: dict[int, threading.RLock] = {}
 
-    def started(self) -> tuple[Runner, Core]:
-        """Return the runner and the core, and start them on first use."""
-        if not self._running and not self._is_closed:
-            with self._starting:
-                if not self._running and not self._is_closed:
-                    runner = Runner()
-                    core = runner.call(_create_core, self.config)
-                    self._finalizer = weakref.finalize(self, runner.stop, core.close)
-                    # `_close_all` also waits for the thread.
-                    self._finalizer.atexit = False
-                    self._running = runner, core
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Engine, (self.config,)
+
+    def started(self) -> tuple[ThreadRuntime, Core]:
+        """Return the runtime and the core, and start them on first use."""
+        if self._needs_start():
+            with self._mutex():
+                if self._needs_start():
+                    self._start()
         if self._is_closed or not self._running:
             raise closed()
         return self._running
 
-    def stop(self) -> None:
-        """Begin to close."""
-        self._is_closed = True
-        with self._starting:
-            # Calling the finalizer would do nothing once the interpreter has begun to exit.
-            if self._running and self._finalizer.detach():
-                runner, core = self._running
-                runner.stop(core.close)
+    def call(self, function: Callable[..., Steps[T]], *args: object) -> T:
+        """Run a coroutine function whose first argument is the core."""
+        runtime, core = self.started()
+        return runtime.call(function(core, *args), self.config.telemetry.traceparent())
 
-    def join(self) -> None:
-        """Wait until it is closed."""
+    def close(self) -> None:
+        """Close the core, and wait for that."""
+        with self._mutex():
+            self._is_closed = True
         if self._running:
-            self._running[0].join()
+            _close([self._running[1]])
 
-    def _reset(self) -> None:
-        # Re-entrant, because a signal handler may close the client.
-        self._starting = threading.RLock()
-        self._running = None
+    def _needs_start(self) -> bool:
+        return not self._is_closed and not (self._running and self._running[1].is_usable())
 
-    def _after_fork(self) -> None:
-        if self._running:
-            self._running[0].is_stopped = True
-            self._finalizer.detach()
-        self._reset()
+    def _mutex(self) -> "threading.RLock":
+        # A fork may leave the parent's mutex locked. A signal handler may enter it again.
+        return self._mutexes.setdefault(os.getpid(), threading.RLock())
 
-
-async def _create_core(config: ClientConfig) -> Core:
-    return Core(config)
-
-
-def _after_fork() -> None:
-    for engine in _engines:
-        engine._after_fork()
+    def _start(self) -> None:
+        if self._running and self._running[1].is_inherited:
+            forks.disown(self._running)
+        runtime = ThreadRuntime()
+        core = Core(runtime, self.config, self)
+        _cores.add(core)
+        self._running = runtime, core
 
 
-@atexit.register
-def _close_all() -> None:
-    engines = list(_engines)
-    for engine in engines:
-        engine.stop()
-    for engine in engines:
-        engine.join()
+def _close(cores: list[Core]) -> None:
+    for core in cores:
+        core.runtime.post(core.close)
+    for core in cores:
+        if isinstance(core.runtime, ThreadRuntime) and not core.is_inherited:
+            core.runtime.join(core.config.timeout)
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+atexit.register(lambda: _close(list(_cores)))

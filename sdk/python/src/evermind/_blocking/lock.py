@@ -3,15 +3,18 @@
 import functools
 import inspect
 import threading
+import weakref
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
 from evermind._blocking.engine import Engine
-from evermind._blocking.runner import Runner
-from evermind._core.core import Core
+from evermind._blocking.runtime import Reentered, ThreadRuntime
+from evermind._blocking.waiting import PolledEvent
+from evermind._core import plain
+from evermind._core.acquire import Acquire
 from evermind._core.grant import Grant
 from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
-from evermind._errors import ClientClosed, LockLost, LockNotAcquired
+from evermind._errors import EvermindError, LockLost, LockNotAcquired
 from evermind._options import Terms
 from evermind._records import Lease
 from evermind._time import Duration, millis
@@ -23,16 +26,13 @@ T = TypeVar("T")
 class HeldLock(Lease):
     """A lock that is held, and renewed in the background until it is released or lost."""
 
-    def __init__(self, lock: "Lock", runner: Runner, grant: Grant) -> None:
+    def __init__(self, runtime: ThreadRuntime, grant: Grant) -> None:
         """@private"""  # noqa: D415
-        super().__init__(grant.keys, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
-        # The grant refers to this object, which keeps the client from being collected.
-        self._engine = lock._engine
-        self._on_lost = lock._on_lost
-        self._runner = runner
+        super().__init__(grant.names, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
+        self._runtime = runtime
         self._grant = grant
-        self._events: dict[bool, threading.Event] = {}
-        grant.on_lost = self._report
+        self._lost: PolledEvent | None = None
+        grant.handle = weakref.ref(self)
 
     @property
     def lost(self) -> threading.Event:
@@ -41,13 +41,10 @@ class HeldLock(Lease):
         It is set at the deadline without any network, when the cluster reports that the grant has
         ended, and when the client is closed. In the child of a fork it is always set.
         """
-        # Created on first use. A child needs its own, because a fork may leave the event locked.
-        is_inherited = self._grant.core.is_inherited
-        event = self._events.get(is_inherited)
-        event = event or self._events.setdefault(is_inherited, threading.Event())
-        if is_inherited or self._grant.error:
-            event.set()
-        return event
+        if not self._lost:
+            event = self._lost = PolledEvent(self._grant.is_lost)
+            self._grant.signals.append(event.set)
+        return self._lost
 
     def remaining(self) -> float:
         """Return the seconds for which the lock is certain to be held, or 0. Needs no network."""
@@ -61,7 +58,8 @@ class HeldLock(Lease):
     def release(self, after: Duration = 0) -> None:
         """Release the lock, from any thread. A second call sends nothing.
 
-        Takes at most 2 s. If no node confirms the release, the lock expires with its lease.
+        Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
+        repeated in the background until the lease has ended.
 
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
@@ -70,18 +68,20 @@ class HeldLock(Lease):
         Raises:
             LockLost: The lock was lost before its release.
         """
-        after_ms = millis("after", after, 0)
-        self._grant.is_returned = True
+        grant, after_ms = self._grant, millis("after", after, 0)
         try:
-            self._runner.complete(self._grant.release, after_ms)
-        except ClientClosed:
-            if self._grant.error or not self._grant.is_released:
-                raise self._grant.loss() from None
-
-    def _report(self, error: LockLost) -> None:
-        self.lost.set()
-        if self._on_lost:
-            self._runner.call_back(functools.partial(self._on_lost, error))
+            grant.is_returned = True
+            self._runtime.call(grant.release(after_ms), grant.core.config.telemetry.traceparent())
+        except EvermindError:
+            # The client has stopped, or belongs to the parent process.
+            if not grant.is_released:
+                raise grant.loss() from None
+        except BaseException as error:
+            self._runtime.post(functools.partial(grant.discard, after_ms))
+            if not isinstance(error, Reentered):
+                raise
+        if grant.error:
+            raise grant.error
 
 
 class Lock:
@@ -126,7 +126,7 @@ class Lock:
             timeout: The longest wait. Default: the option `wait` if it was given, else no limit.
 
         Raises:
-            EvermindError: The cluster refused the call, or was unavailable for 30 s.
+            EvermindError: The cluster refused the call, or was unavailable for the whole wait.
         """
         try:
             self._acquire(wait_of(self._terms, blocking, timeout), block=None)
@@ -137,18 +137,42 @@ class Lock:
         return True
 
     def release(self, after: Duration = 0) -> None:
-        """Release the calling thread's grant, as `HeldLock.release` does."""
-        self.held.release(after)
+        """Release the calling thread's grant, as `HeldLock.release` does.
+
+        If the object has only one grant, which is from `acquire`, another thread may release it,
+        unless that thread has itself called `acquire` on the object.
+
+        Raises:
+            RuntimeError: There is no such grant.
+        """
+        self._holds.to_release(threading.get_ident()).release(after)
+
+    def locked(self) -> bool:
+        """Ask the cluster whether anyone holds any of the keys. Needs the permission `read`."""
+        return self._engine.call(plain.is_locked, self._terms)
+
+    def owned(self) -> bool:
+        """Return `True` if the calling thread holds the lock through this object. Sends nothing."""
+        return self._holds.is_owned(threading.get_ident())
 
     def __enter__(self) -> HeldLock:
         return self._acquire(self._terms.wait, calling_block())
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        held = None
         try:
-            self._holds.leave_block(threading.get_ident(), calling_block()).release()
+            held = self._holds.of_block(threading.get_ident(), calling_block())
+            held.release()
         except LockLost:
             if kind is None:
                 raise
+        except BaseException:
+            # A signal handler may have raised before the release has begun.
+            held = held or self._holds.of_block(threading.get_ident(), calling_block())
+            held._runtime.post(held._grant.discard)
+            raise
+        finally:
+            self._holds.forget(held)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorate a function, so that each call runs in `with self`."""
@@ -164,14 +188,26 @@ class Lock:
         return locked
 
     def _acquire(self, wait: float, block: int | None) -> HeldLock:
-        runner, core = self._engine.started()
-        refuse_reentry(core, self._terms)
-        held = runner.call(self._hold, runner, core, wait, block is not None, undo=_discard)
-        self._holds.add(threading.get_ident(), block, held._grant, held)
+        runtime, core = self._engine.started()
+        caller = threading.get_ident()
+        refuse_reentry(core, self._terms, caller)
+        if block is None:
+            self._holds.note_acquire(caller)
+        call, held = Acquire(core, self._terms, wait), None
+        call.in_block, call.on_lost = block is not None, self._on_lost
+        try:
+            grant = runtime.call(self._take(call), core.config.telemetry.traceparent())
+            call.succeed()
+            # The hook, or other work of the process, may have outlasted the grant.
+            if not grant.remaining():
+                raise grant.loss()
+            held = HeldLock(runtime, grant)
+            self._holds.add(caller, block, grant, held)
+        except BaseException as error:
+            call.fail(error)
+            self._holds.forget(held)
+            raise
         return held
-
-    async def _hold(self, runner: Runner, core: Core, wait: float, in_block: bool) -> HeldLock:
-        return HeldLock(self, runner, await self._take(core, self._terms, wait, in_block))
 
 
 def finished(result: T) -> T:
@@ -180,7 +216,3 @@ def finished(result: T) -> T:
         result.close()
         raise TypeError("the returned coroutine would run after the release: use evermind.aio")
     return result
-
-
-def _discard(held: HeldLock) -> None:
-    held._grant.discard()

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.lock import Lock
-from evermind._blocking.runner import Runner
+from evermind._blocking.runtime import Reentered, ThreadRuntime
+from evermind._blocking.waiting import PolledEvent
 from evermind._core.session import KeptSession
-from evermind._errors import ClientClosed, LockLost
+from evermind._errors import EvermindError, LockLost
 from evermind._options import Keys, LockOptions, session_terms
 
 if TYPE_CHECKING:
@@ -21,26 +21,20 @@ if TYPE_CHECKING:
 class Session:
     """Keeps many locks alive with one request. As a context manager, it closes at the end."""
 
-    def __init__(self, engine: Engine, runner: Runner, kept: KeptSession) -> None:
+    def __init__(self, engine: Engine, runtime: ThreadRuntime, kept: KeptSession) -> None:
         """@private"""  # noqa: D415
         self.name: str = kept.name
         """The public name, such as `ses_7`, under which `evermind session list` shows it."""
         self._engine = engine
-        self._runner = runner
+        self._runtime = runtime
         self._kept = kept
-        self._lost = threading.Event()
-        kept.on_lost = self._report
-        if kept.error:
-            self._report()
+        self._lost = PolledEvent(lambda: not kept.remaining())
+        kept.signals.append(self._lost.set)
 
     @property
     def lost(self) -> threading.Event:
         """An event that is set when the session is closed or may have expired, and after a fork."""
-        if not self._kept.core.is_inherited:
-            return self._lost
-        event = threading.Event()
-        event.set()
-        return event
+        return self._lost
 
     def remaining(self) -> float:
         """Return the seconds for which the session is certain to last, or 0."""
@@ -62,15 +56,16 @@ class Session:
         return Lock(self._engine, self._kept.take, terms, on_lost)
 
     def close(self) -> None:
-        """Close the session, which releases all its locks. Takes at most 2 s, and never fails."""
-        with contextlib.suppress(ClientClosed):
-            self._runner.complete(self._kept.close)
+        """Close the session, which releases its locks. Takes at most `timeout`, and never fails."""
+        try:
+            self._runtime.call(self._kept.close())
+        except BaseException as error:
+            self._runtime.post(self._kept.discard)
+            if not isinstance(error, (EvermindError, Reentered)):
+                raise
 
     def __enter__(self) -> Session:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-    def _report(self) -> None:
-        self._lost.set()

@@ -1,1 +1,1 @@
-"""Locks, sessions and events on one event loop. Both public APIs call this package."""
+"""Locks, sessions and events, without I/O. Both public APIs call this package."""

@@ -1,33 +1,27 @@
 """The acquire request, and the release of a grant that no caller uses."""
 
-import contextlib
+import math
+import os
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from functools import partial
+from typing import Any
 
 from evermind._core.core import Core
-from evermind._errors import (
-    ClientClosed,
-    EvermindError,
-    LockNotAcquired,
-    is_unsure,
-    not_understood,
-)
+from evermind._core.release import Release, Session
+from evermind._errors import EvermindError, LockLost, LockNotAcquired, is_unsure, not_understood
 from evermind._http.attempt import Attempt, numbers
-from evermind._http.operations import ClientId
 from evermind._http.request import Request
 from evermind._options import Terms
+from evermind._runtime.task import Waiter
+from evermind._telemetry import TelemetryEvent, guarded
 from evermind._time import deadline, now
-
-IsAlive: TypeAlias = Callable[[], bool]
-"""Returns `True` while the session of a lock lasts."""
 
 # The longest windows that the server allows, for one key and for several.
 _WINDOW_MAX = 600.0
 _MULTI_KEY_WINDOW_MAX = 60.0
-# The limit of a release, and a hedge delay that reaches three nodes within it.
-RELEASE_MAX = 2.0
-RELEASE_HEDGE = 0.4
-_RELEASE_AGAIN = 0.5
+_LEASE_DEFAULT_MS = 10_000
+# A clean-up also ends a wait, so it gets this time even if the lease is shorter.
+_CLEAN_UP_MIN = 1.0
 # The intervals between the tries of an acquire that has no slot.
 _POLL_FIRST = 0.25
 _POLL_MAX = 30.0
@@ -50,95 +44,120 @@ class Granted:
         self.deadline = deadline(self.sent, self.waited_ms + self.expires_ms)
 
 
-async def acquire(
-    core: Core,
-    terms: Terms,
-    fields: dict[str, Any],
-    wait: float,
-    is_ours: bool = True,
-    session: IsAlive | None = None,
-) -> Granted:
-    """Acquire a lock. `fields` has its `uuid`, which `is_ours` if no other call has used it."""
-    body = {**terms.body, **fields}
-    # The locks of a session inherit its owner.
-    if core.owner and not session:
-        body.setdefault("owner", core.owner)
-    window_max = _MULTI_KEY_WINDOW_MAX if terms.keys[1:] else _WINDOW_MAX
-    # The caller's uuid may have held the lock before, so only the node can undo a cancelled call.
-    # It does so if the connection closes.
-    request = Request("/lock/acquire", body, window=wait, window_max=window_max, alone=not is_ours)
-    claim = core.slots.take() if wait else None
-    try:
-        if claim:
-            end, interval = now() + wait, _POLL_FIRST
-            # The users of the slots may be waiting for this caller, so it must not depend on them.
-            while not claim.done():
-                request.window = 0
-                try:
-                    return Granted(await core.transport.call(request))
-                except LockNotAcquired:
-                    if now() >= end:
-                        raise
-                request.client = None
-                await core.transport.pause(min(interval, end - now()), claim)
-                interval = min(interval * 2, _POLL_MAX)
-            request.window = max(0, end - now())
-        return Granted(await core.transport.call(request))
-    except BaseException as error:
-        if isinstance(error, EvermindError) and not is_unsure(error):
-            _name_holder(error, terms)
-        elif is_ours and request.client and not isinstance(error, GeneratorExit):
-            # Under the acquire's client id, the release also settles a delayed copy of the acquire.
-            def undo() -> None:
-                abandon(core, terms.keys[0], body["uuid"], session, 0, request.client)
+class Acquire:
+    """One call to acquire a lock.
 
-            # A batch stays open for its other calls, so the node does not notice this one's end.
-            request.on_late = undo
-            undo()
-        raise
-    finally:
-        if wait:
-            core.slots.leave(claim)
+    The caller ends it with `succeed` or `fail`, so that an exception at any point, such as
+    `KeyboardInterrupt`, releases the lock. `__exit__` could be interrupted before its first line.
+    """
+
+    _is_reported = False
+    in_block = False
+    on_lost: Callable[[LockLost], object] | None = None
+    overlap_after = math.inf
+    undo: Callable[[], object] | None = None
+
+    def __init__(self, core: Core, terms: Terms, wait: float, is_plain: bool = False) -> None:
+        self.core = core
+        self.terms = terms
+        self.wait = wait
+        self.start = now()
+        self._is_ours = not (is_plain and terms.uuid)
+        self._waiter = Waiter()
+        self.uuid = self.new_uuid() if self._is_ours else str(terms.uuid)
+
+    def succeed(self) -> None:
+        """Report the grant to the hook. Runs outside the core."""
+        self._report(None)
+
+    def fail(self, error: BaseException) -> None:
+        """Undo the call, and report its failure to the hook. Runs outside the core."""
+        # The core has cleaned up after its own errors.
+        if self.undo or not isinstance(error, EvermindError):
+            self.core.runtime.post(self.abandon)
+        self._report(error)
+
+    def new_uuid(self) -> str:
+        """Return a uuid from the kernel. Clones of a snapshot would share one made in advance."""
+        suffix = os.urandom(16).hex()
+        return f"{self.terms.uuid}.{suffix}" if self.terms.uuid else suffix
+
+    def abandon(self) -> None:
+        """Release whatever the call may have acquired."""
+        self.core.slots.leave(self._waiter)
+        if self.undo:
+            self.undo()
+            self.undo = None
+
+    async def send(self, session: Session | None = None) -> Granted:
+        """Acquire the lock."""
+        core, terms = self.core, self.terms
+        body: dict[str, Any] = {**terms.body, "uuid": self.uuid}
+        # The locks of a session inherit its owner.
+        if session:
+            body["session"] = session.id
+        elif core.owner:
+            body.setdefault("owner", core.owner)
+        request = Request("/lock/acquire", body, overlap_after=self.overlap_after)
+        request.window_max = _MULTI_KEY_WINDOW_MAX if terms.keys[1:] else _WINDOW_MAX
+        if self._is_ours:
+            self.undo = partial(_clean_up, core, terms, self.uuid, request, session)
+        else:
+            # The caller's uuid may have held the lock before, so only the node can undo a cancelled
+            # call. It does so if the connection closes.
+            request.alone = True
+        try:
+            return Granted(await self._call(request))
+        except EvermindError as error:
+            # A refusal such as a 401 says nothing about an earlier attempt.
+            is_decided = error.status in (404, 409, 423) or not request.is_uncertain
+            if is_decided and not is_unsure(error):
+                self.undo = None
+                _name_holder(error, terms)
+            self.abandon()
+            raise
+        finally:
+            core.slots.leave(self._waiter)
+
+    def _report(self, error: BaseException | None) -> None:
+        if (hook := self.core.config.telemetry.hook) and not self._is_reported:
+            self._is_reported = True
+            guarded(hook, TelemetryEvent("acquire", self.terms.names[0], error, now() - self.start))
+
+    async def _call(self, request: Request) -> Attempt:
+        core, end, interval = self.core, self.start + self.wait, _POLL_FIRST
+        limit, wait = end + core.config.timeout, self.wait
+        # The users of the slots may be waiting for this caller, so it must not depend on them.
+        while wait and not core.slots.take(self._waiter):
+            request.timeout = limit - now()
+            try:
+                return await core.transport.call(request)
+            except LockNotAcquired:
+                if now() >= end:
+                    raise
+            request.client = request.trouble = None
+            if not core.slots.take(self._waiter):
+                await core.transport.pause(min(interval, end - now()), self._waiter)
+            interval, wait = min(interval * 2, _POLL_MAX), max(0, end - now())
+        request.window = wait
+        request.timeout = limit - now() - wait if wait < math.inf else None
+        return await core.transport.call(request)
 
 
-async def release(
-    core: Core, key: str, uuid: str, after_ms: int, client: ClientId | None = None
-) -> Attempt:
-    """Release a grant, or cancel a wait, within 2 s."""
-    body = {"key": key, "uuid": uuid, "after": after_ms} if after_ms else {"key": key, "uuid": uuid}
-    request = Request(
-        "/lock/release", body, hedge=RELEASE_HEDGE, timeout=RELEASE_MAX, client=client
-    )
-    return await core.transport.call(request)
-
-
-def abandon(
-    core: Core,
-    key: str,
-    uuid: str,
-    session: IsAlive | None,
-    after_ms: int = 0,
-    client: ClientId | None = None,
+def _clean_up(
+    core: Core, terms: Terms, uuid: str, request: Request, session: Session | None
 ) -> None:
-    """Release in the background. A session's lock has no lease, so its release is repeated."""
-
-    async def run() -> None:
-        with contextlib.suppress(ClientClosed):
-            while True:
-                try:
-                    await release(core, key, uuid, after_ms, client)
-                    return
-                except EvermindError as error:
-                    if not (session and session() and is_unsure(error)):
-                        return
-                await core.transport.pause(_RELEASE_AGAIN)
-
-    if not core.transport.is_closed:
-        core.spawn(run())
+    # A batch stays open for its other calls, so the node does not notice this one's end.
+    request.on_late = partial(_clean_up, core, terms, uuid, request, session)
+    if request.may_have_arrived:
+        end = now() + max(terms.body.get("lease", _LEASE_DEFAULT_MS) / 1000, _CLEAN_UP_MIN)
+        body = {"key": terms.keys[0], "uuid": uuid}
+        # Under the acquire's client id, the release also settles a delayed copy of the acquire.
+        Release(core, terms.names[0], body, session or end, request.client).detach()
 
 
 def _name_holder(error: EvermindError, terms: Terms) -> None:
     holder = error.body.get("holder")
     if isinstance(holder, dict):
-        key, owner = holder.get("key", terms.keys[0]), holder.get("owner", "an unnamed client")
+        key, owner = holder.get("key", terms.names[0]), holder.get("owner", "an unnamed client")
         error.args = (f"{error} (lock {key!r}, held by {owner})",)

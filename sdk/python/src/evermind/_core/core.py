@@ -1,80 +1,69 @@
 """The state that all calls of a client share."""
 
-import asyncio
+import logging
 import os
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Protocol, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import Protocol, TypeVar
 
 from evermind._config import ClientConfig, default_owner
 from evermind._core.slots import WaitSlots
 from evermind._errors import ClientClosed, EvermindError, closed
 from evermind._http.backoff import jitter
-from evermind._http.call import log
 from evermind._http.transport import Transport
+from evermind._runtime.reporter import Reporter
+from evermind._runtime.runtime import Runtime
+from evermind._runtime.task import Waiter
 from evermind._time import now
 
 T = TypeVar("T")
 
-# The time for which closing waits for `with` blocks and releases, and its polling interval.
-_DRAIN_MAX = 2.0
+# Closing waits this long for `with` blocks, but leaves a third of `timeout` for their releases.
+_BLOCKS_MAX = 2.0
+_BLOCKS_SHARE = 2 / 3
+# The polling intervals of a closing client, and of an unreachable client that still has work.
 _DRAIN_STEP = 0.005
-# The event loop's timers stop while the machine sleeps. This interval bounds their delay.
-_SLEEP_CHECK = 0.2
-
-_cores: "weakref.WeakSet[Core]" = weakref.WeakSet()
-# Finalizers in a child must not run the clean-up of the parent's calls.
-_inherited: "list[Core]" = []
+_IDLE_STEP = 1.0
 
 
 class Kept(Protocol):
     """A lock or a session that the client keeps alive."""
 
-    def review(self) -> None:
-        """Compare the deadline with the clock, and set the timer again."""
-
     def abort(self, cause: EvermindError) -> None:
-        """End it, because the client is closing."""
+        """End it, because the client is closing or has failed."""
 
 
 class Core:
-    """A client's state in one process and on one event loop.
+    """A client's state in one runtime. It closes when it is idle and `client` is unreachable."""
 
-    It closes when it keeps nothing alive and `client`, a weak reference, is dead.
-    """
+    _is_closing = False
 
-    def __init__(self, config: ClientConfig, client: Callable[[], object] = lambda: True) -> None:
-        self._client = client
-        self.loop = asyncio.get_running_loop()
-        self.transport = Transport(config, config.api_key)
+    def __init__(self, runtime: Runtime, config: ClientConfig, client: object) -> None:
+        self.runtime = runtime
+        self.config = config
+        self.transport = Transport(runtime, config)
+        self.reporter = Reporter(runtime, config.telemetry)
         self.prefix = config.prefix
         self.owner = config.owner or default_owner()
         self.slots = WaitSlots()
         self.kept: set[Kept] = set()
-        self.blocks = 0
-        """The number of `with` blocks that have not released their lock."""
-        self.finally_run: list[Callable[[], Awaitable[object]]] = []
-        """Run at the end of closing, unless a block may still use its lock."""
-        self.is_inherited = False
+        self.blocks: set[Kept] = set()
+        """The grants of the `with` blocks that have not begun their release."""
+        self.after_blocks: list[Callable[[], object]] = []
+        """Called during closing, unless a block may still use its lock."""
+        self.pending_releases = 0
+        self.finalizer = weakref.finalize(client, runtime.post, self._close_when_idle)
+        self.finalizer.atexit = False
+        runtime.on_stop = self._stopped
+
+    @property
+    def is_inherited(self) -> bool:
         """True in the child of a fork."""
-        self._tasks: set[asyncio.Task[Any]] = set()
-        self._close_requested = self.loop.create_future()
-        # An eager task starts at once, and needs the fields above.
-        self._supervisor = self.loop.create_task(self._supervise(), name="evermind")
-        # A program that abandons its loop gets no message about a task that it did not start.
-        self._supervisor._log_destroy_pending = False  # type: ignore[attr-defined]
-        _cores.add(self)
+        return self.runtime.pid != os.getpid()
 
-    def new_uuid(self) -> str:
-        """Return 128 random bits. Clones of a memory snapshot would share a stock of them."""
-        return os.urandom(16).hex()
-
-    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
-        """Run a task that ends at the latest when the client is closed."""
-        task = self.loop.create_task(coroutine, name="evermind")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+    def is_usable(self) -> bool:
+        """Return `False` if the client needs a new core."""
+        return not self.runtime.failure and self.runtime.pid == os.getpid()
 
     async def persist(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Repeat `attempt` after temporary errors, without a time limit."""
@@ -88,59 +77,47 @@ class Core:
                 is_temporary = status >= 429 or status in (408, 421)
                 if not is_temporary and error.code not in ("lock_held", "grant_ended"):
                     raise
-                log.info("trying again: %s", error)
+                self.reporter.log(logging.INFO, "trying again: %s", error)
             await self.transport.pause(0.5 + jitter())
 
-    def check_loop(self) -> None:
-        """Raise if the caller runs on another event loop, while this one is still open."""
-        if self.loop is not asyncio.get_running_loop() and not self.loop.is_closed():
-            raise RuntimeError("the client is in use on another event loop: create one for each")
+    def close(self, blocks_are_ending: bool = False) -> None:
+        """Begin to end all calls, locks and sessions. The runtime stops within `timeout`."""
+        if not self._is_closing:
+            self._is_closing = True
+            self.runtime.spawn(self._close(blocks_are_ending))
 
-    def request_close(self) -> None:
-        """Begin to close."""
-        if not self._close_requested.done():
-            self._close_requested.set_result(None)
-
-    async def close(self) -> None:
-        """End all calls, locks and sessions, within 4 s."""
-        self.request_close()
-        await asyncio.wait([self._supervisor])
-
-    async def _supervise(self) -> None:
-        try:
-            offset = now() - self.loop.time()
-            while not self._close_requested.done() and (self.kept or self._client()):
-                await asyncio.wait([self._close_requested], timeout=_SLEEP_CHECK)
-                if abs(now() - self.loop.time() - offset) > 0.01:
-                    offset = now() - self.loop.time()
-                    for each in list(self.kept):
-                        each.review()
-        except asyncio.CancelledError:
-            # `asyncio.run` is ending, and has cancelled the blocks too. They release their locks.
-            await self._drain()
+    async def _close(self, blocks_are_ending: bool) -> None:
+        end = now() + self.config.timeout
+        blocks_end = now() + min(self.config.timeout * _BLOCKS_SHARE, _BLOCKS_MAX)
+        if blocks_are_ending:
+            # A loss would cancel them again, in their clean-up.
+            await _wait_while(lambda: self.blocks, blocks_end)
         self.transport.begin_close()
+        self._abort_all(closed())
+        await _wait_while(lambda: self.blocks, blocks_end)
+        if not self.blocks:
+            for function in self.after_blocks:
+                function()
+        # One of the tasks is this coroutine.
+        await _wait_while(lambda: len(self.runtime.tasks) > 1, end)
+        self.runtime.stop()
+
+    def _close_when_idle(self) -> None:
+        if self.kept or self.blocks or self.runtime.tasks:
+            self.runtime.timers.call_at(now() + _IDLE_STEP, self._close_when_idle)
+        else:
+            self.close()
+
+    def _stopped(self, cause: EvermindError) -> None:
+        self._abort_all(cause)
+        if self.finalizer.detach() and self.runtime.failure:
+            self.reporter.log(logging.ERROR, "%s", cause)
+
+    def _abort_all(self, cause: EvermindError) -> None:
         for each in list(self.kept):
-            each.abort(closed())
-        try:
-            await self._drain()
-            if not self.blocks:
-                await asyncio.gather(*(run() for run in self.finally_run))
-        finally:
-            await self.transport.close()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
-
-    async def _drain(self) -> None:
-        end = now() + _DRAIN_MAX
-        while (self.blocks or self.transport.calls or self._tasks) and now() < end:  # noqa: ASYNC110
-            await asyncio.sleep(_DRAIN_STEP)
+            each.abort(cause)
 
 
-def _after_fork() -> None:
-    for core in _cores:
-        core.is_inherited = True
-        _inherited.append(core)
-    _cores.clear()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+async def _wait_while(condition: Callable[[], object], end: float) -> None:
+    while condition() and now() < end:
+        await Waiter().until(now() + _DRAIN_STEP)

@@ -1,35 +1,42 @@
 """A lock that the client keeps alive."""
 
-import asyncio
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from functools import partial
+from typing import Any
 
-from evermind._core.acquire import Granted, IsAlive, abandon, release
-from evermind._core.core import Core
-from evermind._errors import GRANT_ENDED, EvermindError, LockLost, closed, is_unsure
-from evermind._http.call import log
+from evermind._core.acquire import Acquire, Granted
+from evermind._core.release import Release, Session
+from evermind._errors import GRANT_ENDED, EvermindError, LockLost, closed, is_deliberate
 from evermind._time import now
 
 
 class Grant(ABC):
-    """The life of a grant: held, then lost or released. Other threads may only read it."""
+    """The life of a grant: held, then lost or released.
+
+    Other threads may read it, set `is_returned` and `handle`, and append to `signals`.
+    """
 
     error: LockLost | None = None
-    on_lost: Callable[[LockLost], None] | None = None
     is_held = True
     is_released = False
     """True once the release has begun, which a closing client does by itself."""
     is_returned = False
     """True once the holder has asked for the release."""
-    session: IsAlive | None = None
-    _in_block = False
+    handle: Callable[[], object] | None = None
+    """A weak reference to the object with which the application releases the lock."""
+    _on_lost: Callable[[LockLost], object] | None = None
+    _release: Release | None = None
 
-    def __init__(self, core: Core, keys: tuple[str, ...], uuid: str, granted: Granted) -> None:
-        self.core = core
-        self.keys = keys
-        self.uuid = uuid
+    def __init__(self, acquire: Acquire, granted: Granted) -> None:
+        self.core = acquire.core
+        self.keys = acquire.terms.keys
+        self.names = acquire.terms.names
+        self.uuid = acquire.uuid
         self.granted = granted
-        core.kept.add(self)
+        self.signals: list[Callable[[], object]] = []
+        """Called within the core when the lock is lost."""
 
     @abstractmethod
     def deadline(self) -> float:
@@ -40,12 +47,16 @@ class Grant(ABC):
         """Report the loss if the grant has ended, and set the timer."""
 
     @abstractmethod
+    async def _start(self) -> None:
+        """Start keeping the grant alive."""
+
+    @abstractmethod
     def _stop(self) -> None:
         """Stop keeping the grant alive."""
 
-    def _pending(self) -> "asyncio.Task[None] | None":
-        """Return the renewal in progress."""
-        return None
+    @abstractmethod
+    def _expiry(self) -> float | Session | None:
+        """Return the end of the lease, or the session. `None` skips the release."""
 
     def remaining(self) -> float:
         """Return the seconds until the deadline, or 0."""
@@ -53,92 +64,90 @@ class Grant(ABC):
             return 0.0
         return max(0.0, self.deadline() - now())
 
+    def is_lost(self) -> bool:
+        """Return `True` if the lock is lost, even if its timer has not fired."""
+        is_overdue = now() >= self.deadline() and self.is_held
+        return is_overdue or self.error is not None or self.core.is_inherited
+
     def loss(self, why: object = None) -> LockLost:
         """Return the error that explains why the lock is not held."""
         if self.core.is_inherited:
             why = "it belongs to the parent of this forked process"
         why = why or ("it was released" if self.is_released else "it was not renewed in time")
-        return self.error or LockLost(f"the lock {self.keys[0]!r} was lost: {why}", "lock_lost")
+        return self.error or LockLost(f"the lock {self.names[0]!r} was lost: {why}", "lock_lost")
 
-    async def begin(self, in_block: bool) -> None:
+    async def begin(self, acquire: Acquire) -> "Grant":
         """Start keeping the grant alive. Raise, and release it, if it cannot be used."""
-        try:
-            self.review()
-            # A third of the lease has passed, so the grant may be too short for any work.
-            if pending := self._pending():
-                await asyncio.wait([pending])
-            if self.core.transport.closing.done():
-                raise closed()
-            if not self.remaining():
-                raise self.lose(None)
-        except BaseException:
-            self.discard()
-            raise
-        self._in_block = in_block
-        self.core.blocks += in_block
+        acquire.undo = self.discard
+        self.core.kept.add(self)
+        await self._start()
+        if self.core.transport.is_closing or not self.remaining():
+            error = closed() if self.core.transport.is_closing else self.lose(None)
+            acquire.abandon()
+            raise error
+        self._on_lost = acquire.on_lost
+        if acquire.in_block:
+            self.core.blocks.add(self)
+        return self
+
+    def warn_if_dropped(self) -> None:
+        """Warn once if the application can no longer release the lock."""
+        if self.handle and not self.handle() and not self.is_returned:
+            self.handle = None
+            message = "the lock %r is still renewed, but its object is unreachable: use `with`"
+            self.core.reporter.log(logging.WARNING, message, self.names[0])
 
     def lose(self, cause: EvermindError | None) -> LockLost:
         """Report the loss. Only the first cause counts."""
         if not self.error:
             self.error = self.loss(cause)
             self.error.__cause__ = cause
-            log.info("%s", self.error)
             self._end()
-            if self.on_lost:
-                self.on_lost(self.error)
+            for signal in self.signals:
+                signal()
+            if self._on_lost:
+                self.core.runtime.call_back(partial(self._on_lost, self.error), is_optional=False)
+            level = logging.INFO if is_deliberate(cause) else logging.WARNING
+            self.core.reporter.log(level, "%s", self.error)
+            self.core.reporter.emit("loss", self.names[0], self.error)
         return self.error
 
     def abort(self, cause: EvermindError) -> None:
         """Report the loss. A block may still use the resource, and releases when it ends."""
         self.lose(cause)
-        if not self._in_block:
+        if self not in self.core.blocks:
             self.discard()
 
-    def discard(self) -> None:
-        """Release in the background."""
-        if not self.is_released:
-            self.is_released = True
-            self._end()
-            self._leave_block()
-            if not self.session or self.session():
-                abandon(self.core, self.keys[0], self.uuid, self.session)
+    def discard(self, after_ms: int = 0) -> None:
+        """Release in the background. Also completes a `release` that was interrupted."""
+        if release := self._begin_release(after_ms):
+            release.detach()
 
     async def release(self, after_ms: int) -> None:
-        """Release within 2 s. Raise only if the lock was lost."""
-        if not self.is_released:
-            # After a pause of the process, this may run before the timer.
-            if self.is_held and now() >= self.deadline():
-                self.review()
-            self.is_released = True
-            self._end()
-            try:
-                if not self.session or self.session():
-                    await self._send_release(after_ms)
-            finally:
-                self.on_lost = None
-                self._leave_block()
-        if self.error:
-            raise self.error
+        """Release within `timeout`, or else in the background. `error` then has any loss."""
+        if self.is_released:
+            return
+        # After a pause of the process, this may run before the timer.
+        if self.is_held and now() >= self.deadline():
+            self.review()
+        if release := self._begin_release(after_ms):
+            error = await release.send()
+            if isinstance(error, GRANT_ENDED):
+                self.lose(error)
+        self.signals.clear()
 
-    async def _send_release(self, after_ms: int) -> None:
-        try:
-            await release(self.core, self.keys[0], self.uuid, after_ms)
-        except GRANT_ENDED as error:
-            self.lose(error)
-        except EvermindError as error:
-            log.info("the release of %r is not confirmed: %s", self.keys[0], error)
-            if self.session and is_unsure(error):
-                abandon(self.core, self.keys[0], self.uuid, self.session, after_ms)
-        except asyncio.CancelledError:
-            abandon(self.core, self.keys[0], self.uuid, self.session, after_ms)
-            raise
+    def _begin_release(self, after_ms: int) -> Release | None:
+        if not self._release and (until := self._expiry()):
+            body: dict[str, Any] = {"key": self.keys[0], "uuid": self.uuid}
+            if after_ms:
+                body["after"] = after_ms
+            self._release = Release(self.core, self.names[0], body, until)
+        self.is_released = True
+        self._end()
+        self.core.blocks.discard(self)
+        return self._release
 
     def _end(self) -> None:
-        if self.is_held:
-            self.is_held = False
-            self.core.kept.discard(self)
-            self._stop()
-
-    def _leave_block(self) -> None:
-        self.core.blocks -= self._in_block
-        self._in_block = False
+        self.is_held = False
+        self.core.kept.discard(self)
+        self._stop()

@@ -3,23 +3,30 @@
 import inspect
 import math
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
+from evermind._core.acquire import Acquire
 from evermind._core.core import Core
 from evermind._core.grant import Grant
 from evermind._errors import InvalidRequest
 from evermind._options import Terms
+from evermind._runtime.task import Steps
 from evermind._time import Duration, seconds
 
-Take: TypeAlias = Callable[[Core, Terms, float, bool], Coroutine[Any, Any, Grant]]
+Take: TypeAlias = Callable[[Acquire], Steps[Grant]]
 """Acquires a lock with a lease, in a session, or in an election."""
 
 H = TypeVar("H")
 
-# The grants of the enclosing `with` blocks. Tasks that start within a block inherit them.
-_enclosing: ContextVar[tuple[Grant, ...]] = ContextVar("evermind", default=())
+# The callers and grants of the enclosing `with` blocks. Only both together prove a re-entry: a new
+# task inherits the context, and a pool's thread may serve another request before a block ends.
+_enclosing: ContextVar[tuple[tuple[object, Grant], ...]] = ContextVar("evermind", default=())
+# The latest calls of `acquire`, as lock objects and callers. A framework that moves a request
+# between the threads of a pool gives each step a copy of the context, which forgets them.
+_acquirers: ContextVar[tuple[tuple[object, object], ...]] = ContextVar("evermind", default=())
+_ACQUIRERS_MAX = 16
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
@@ -38,6 +45,15 @@ class Holds(Generic[H]):
 
     def __init__(self) -> None:
         self._holds: list[_Hold] = []
+        self._identity = object()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The grants stay with this process.
+        return Holds, ()
+
+    def note_acquire(self, caller: object) -> None:
+        """Record a call of `acquire`, whether or not it will succeed."""
+        _acquirers.set(((self._identity, caller), *_acquirers.get())[:_ACQUIRERS_MAX])
 
     def add(self, caller: object, block: int | None, grant: Grant, handle: H) -> None:
         """Record a grant. `block` is from `calling_block`, or `None` after `acquire`."""
@@ -46,7 +62,8 @@ class Holds(Generic[H]):
                 self._remove(hold)
         self._holds.append(_Hold(caller, block, grant, handle))
         if block is not None:
-            _enclosing.set((*(each for each in _enclosing.get() if each.is_held), grant))
+            outer = [each for each in _enclosing.get() if each[1].is_held]
+            _enclosing.set((*outer, (caller, grant)))
 
     def newest(self, caller: object) -> H:
         """Return the caller's newest grant."""
@@ -56,17 +73,36 @@ class Holds(Generic[H]):
                 return handle
         raise RuntimeError("this thread or task does not hold the lock: acquire it first")
 
-    def leave_block(self, caller: object, block: int) -> H:
-        """Remove the grant of a block that ends. Frameworks may end it in another thread."""
+    def is_owned(self, caller: object) -> bool:
+        """Return `True` if the caller has a grant that is certain to be held."""
+        return any(hold.caller == caller and hold.grant.remaining() for hold in self._holds[:])
+
+    def to_release(self, caller: object) -> H:
+        """Return the caller's newest grant, or else the only grant from `acquire`."""
+        holds = [
+            hold for hold in self._holds[:] if hold.block is not None or not hold.grant.is_returned
+        ]
+        # A release after a failed acquire, or a second release, must not end another's grant.
+        is_rival = (self._identity, caller) in _acquirers.get()
+        if len(holds) == 1 and holds[0].block is None and not is_rival:
+            caller = holds[0].caller
+        return self.newest(caller)
+
+    def of_block(self, caller: object, block: int) -> H:
+        """Return the grant of a block that ends. Frameworks may end it in another thread."""
         blocks = [hold for hold in self._holds[:] if hold.block is not None]
         blocks = [hold for hold in blocks if hold.block == block] or blocks
         own = [hold for hold in blocks if hold.caller == caller]
         if not own and len(blocks) != 1:
             raise RuntimeError("this block began in another thread or task: use a lock for each")
-        hold = (own or blocks)[-1]
-        self._remove(hold)
-        handle: H = hold.handle
+        handle: H = (own or blocks)[-1].handle
         return handle
+
+    def forget(self, handle: H | None) -> None:
+        """Remove the grant of a block that has ended."""
+        for hold in self._holds[:]:
+            if hold.handle is handle:
+                self._remove(hold)
 
     def _remove(self, hold: _Hold) -> None:
         try:  # noqa: SIM105 - `suppress` is ten times slower.
@@ -95,11 +131,15 @@ def wait_of(terms: Terms, blocking: bool, timeout: Duration | None) -> float:
     return seconds("timeout", timeout)
 
 
-def refuse_reentry(core: Core, terms: Terms) -> None:
-    """Raise if the lock cannot be granted before an enclosing block has ended."""
+def refuse_reentry(core: Core, terms: Terms, caller: object) -> None:
+    """Raise if the lock cannot be granted before a block of the same caller has ended."""
+    if not core.config.check_reentry:
+        return
     asked = terms.body
     permits = asked.get("permits", 1)
-    for grant in _enclosing.get():
+    for holder, grant in _enclosing.get():
+        if holder != caller:
+            continue
         if not grant.is_held or grant.core is not core or set(grant.keys).isdisjoint(terms.keys):
             continue
         held = grant.granted.config
@@ -108,5 +148,5 @@ def refuse_reentry(core: Core, terms: Terms) -> None:
         permits += held.get("permits", 1)
         if "limit" in asked and permits <= held.get("limit", 0):
             continue
-        message = f"an enclosing block already holds {grant.keys[0]!r}: pass its lock on instead"
+        message = f"an enclosing block already holds {grant.names[0]!r}: pass its lock on instead"
         raise InvalidRequest(message, "reentrant")

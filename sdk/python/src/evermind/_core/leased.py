@@ -1,29 +1,30 @@
 """A lock that lasts as long as its lease is extended."""
 
-import asyncio
+import math
 
-from evermind._core.acquire import Granted, acquire
-from evermind._core.core import Core
+from evermind._core.acquire import Acquire, Granted
 from evermind._core.grant import Grant
 from evermind._core.renewal import Renewal
 from evermind._errors import EvermindError, LockLost
 from evermind._http.attempt import numbers
-from evermind._options import Terms
 from evermind._time import DAY, deadline, now
 
 # The longest remaining lease to extend to: 1 min below the server's limit.
 _FILL_MAX = DAY - 60
+# A frozen node cannot deliver a grant, so a candidate asks another well within the default lease.
+_CANDIDATE_OVERLAP = 4.0
 
 
 class LeasedGrant(Grant):
     """Extends its lease by the time used, so that at most one lease remains."""
 
-    def __init__(self, core: Core, keys: tuple[str, ...], uuid: str, granted: Granted) -> None:
-        super().__init__(core, keys, uuid, granted)
+    def __init__(self, acquire: Acquire, granted: Granted) -> None:
+        super().__init__(acquire, granted)
         self._lease = granted.config.get("lease", granted.expires_ms) / 1000
         # Counted from the response, which underestimates the time used.
         self._expires = now() + granted.expires_ms / 1000
-        self._renewal = Renewal(core, self._lease, granted.deadline, self._extend, self.lose)
+        self._call_end = acquire.start + acquire.wait + self.core.config.timeout
+        self._renewal = Renewal(self.core, self._lease, granted.deadline, self)
 
     def deadline(self) -> float:
         return self._renewal.deadline
@@ -31,13 +32,22 @@ class LeasedGrant(Grant):
     def review(self) -> None:
         self._renewal.review()
 
+    async def _start(self) -> None:
+        self.review()
+        # A third of the lease has passed, so the grant may be too short for any work.
+        if self._renewal.is_running:
+            await self._renewal.finish(self._call_end)
+
     def _stop(self) -> None:
         self._renewal.stop()
 
-    def _pending(self) -> "asyncio.Task[None] | None":
-        return self._renewal.task
+    def _expiry(self) -> float:
+        # An unanswered renewal may have been applied.
+        return now() + self._lease if self._renewal.is_running else self._expires
 
-    async def _extend(self, by_ms: int = 0) -> float:
+    async def renew(self, by_ms: int = 0) -> float:
+        """Extend the lease, and return the new deadline."""
+        self.warn_if_dropped()
         unused = max(0, self._expires - now())
         by_ms = by_ms or max(1, int((min(self._lease, _FILL_MAX) - unused) * 1000))
         body = {"key": self.keys[0], "uuid": self.uuid, "extendBy": by_ms}
@@ -46,7 +56,7 @@ class LeasedGrant(Grant):
         except EvermindError as error:
             left_ms = error.body.get("maxHoldLeft")
             if isinstance(left_ms, int) and 0 < left_ms < by_ms:
-                return await self._extend(left_ms)
+                return await self.renew(left_ms)
             raise
         expires_ms, token = numbers(attempt.result, "expiresIn", "fencingToken")
         if token != self.granted.token:
@@ -55,21 +65,18 @@ class LeasedGrant(Grant):
         return deadline(attempt.sent, expires_ms)
 
 
-async def take(core: Core, terms: Terms, wait: float, in_block: bool) -> Grant:
+async def take(acquire: Acquire) -> Grant:
     """Acquire a lock that renews itself."""
-    uuid = unique_uuid(core, terms)
-    grant = LeasedGrant(core, terms.keys, uuid, await acquire(core, terms, {"uuid": uuid}, wait))
-    await grant.begin(in_block)
-    return grant
+    return await LeasedGrant(acquire, await acquire.send()).begin(acquire)
 
 
-async def campaign(core: Core, terms: Terms, wait: float, in_block: bool) -> Grant:
+async def campaign(acquire: Acquire) -> Grant:
     """Acquire like `take`. A wait without a time limit also outlasts every outage."""
-    if wait < float("inf"):
-        return await take(core, terms, wait, in_block)
-    return await core.persist(lambda: take(core, terms, wait, in_block))
+    acquire.overlap_after = _CANDIDATE_OVERLAP
 
+    async def attempt() -> Grant:
+        # The clean-up of the previous attempt may still release its uuid.
+        acquire.uuid = acquire.new_uuid()
+        return await take(acquire)
 
-def unique_uuid(core: Core, terms: Terms) -> str:
-    """Return a new uuid. Two callers with the same uuid would both be granted the lock."""
-    return f"{terms.uuid}.{core.new_uuid()}" if terms.uuid else core.new_uuid()
+    return await (take(acquire) if acquire.wait < math.inf else acquire.core.persist(attempt))

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import urlencode
 
-from evermind._config import Config
-from evermind._core import acquire as acquiring
+from evermind._core.acquire import Acquire
 from evermind._core.core import Core
-from evermind._errors import LockNotFound, not_understood
+from evermind._core.release import RELEASE_HEDGE
+from evermind._errors import EvermindError, LockNotFound, not_understood
 from evermind._http.attempt import numbers
 from evermind._http.request import Request
 from evermind._http.transport import Transport
@@ -16,11 +16,10 @@ from evermind._records import Holder, Lease, LockInfo
 from evermind._time import Duration, deadline, millis, now
 
 
-async def acquire(core: Core, terms: Terms) -> Lease:
+async def acquire(call: Acquire) -> Lease:
     """Acquire a lock for one lease."""
-    uuid = terms.uuid or core.new_uuid()
-    granted = await acquiring.acquire(core, terms, {"uuid": uuid}, terms.wait, not terms.uuid)
-    return Lease(terms.keys, uuid, granted.token, granted.fence_from, granted.deadline)
+    granted = await call.send()
+    return Lease(call.terms.names, call.uuid, granted.token, granted.fence_from, granted.deadline)
 
 
 async def extend(core: Core, key: str, uuid: str, by: Duration) -> float:
@@ -32,11 +31,16 @@ async def extend(core: Core, key: str, uuid: str, by: Duration) -> float:
 
 
 async def release(core: Core, key: str, uuid: str, after: Duration) -> None:
-    """Release a lock."""
+    """Release a lock. It is not repeated later, because the caller may use its uuid again."""
     body = _holder(core, key, uuid)
     if after_ms := millis("after", after, 0):
         body["after"] = after_ms
-    await core.transport.call(Request("/lock/release", body))
+    try:
+        await core.transport.call(Request("/lock/release", body, hedge=RELEASE_HEDGE))
+    except EvermindError as error:
+        core.reporter.emit("release", key, error)
+        raise
+    core.reporter.emit("release", key)
 
 
 async def force_release(core: Core, key: str, fencing_token: int, reason: str | None) -> None:
@@ -47,21 +51,31 @@ async def force_release(core: Core, key: str, fencing_token: int, reason: str | 
     await core.transport.call(Request(f"/v1/locks?{query}", body, "DELETE"))
 
 
-async def get(core: Core, key: str) -> LockInfo | None:
+async def get(core: Core, key: str, timeout: float | None = None) -> LockInfo | None:
     """Read a lock."""
     query = urlencode({"key": full_key(core.prefix, key)})
+    request = Request(f"/v1/locks?{query}", method="GET", timeout=timeout)
     try:
-        lock = (await core.transport.call(Request(f"/v1/locks?{query}", method="GET"))).result
+        lock = (await core.transport.call(request)).result
     except LockNotFound:
         return None
     return LockInfo(
         *_holder_fields(lock),
-        key=core.prefix + key,
+        key=key,
         waiting=lock.get("waiting", 0),
         shared=lock.get("mode") == "shared",
         limit=lock.get("limit"),
         holders=tuple(Holder(*_holder_fields(each)) for each in holders(lock)),
     )
+
+
+async def is_locked(core: Core, terms: Terms) -> bool:
+    """Return `True` if any of the keys is held."""
+    end = now() + core.config.timeout
+    for key in terms.names:
+        if await get(core, key, end - now()):
+            return True
+    return False
 
 
 def holders(lock: dict[str, Any]) -> list[dict[str, Any]]:
@@ -70,18 +84,14 @@ def holders(lock: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 async def create_api_key(
-    config: Config, licence_key: str, name: str | None, permissions: Iterable[str] | None
+    transport: Transport, licence_key: str, name: str | None, permissions: Iterable[str] | None
 ) -> str:
     """Create an API key, with a request that is never applied twice."""
     if isinstance(permissions, str):
         raise TypeError("permissions must be a list of names, not a str")
     allowed = None if permissions is None else list(permissions)
     body = {"licenceKey": licence_key, "name": name, "permissions": allowed}
-    transport = Transport(config, None)
-    try:
-        api_key = (await transport.call(Request("/api-key", body, once=True))).result.get("apiKey")
-    finally:
-        await transport.close()
+    api_key = (await transport.call(Request("/api-key", body, once=True))).result.get("apiKey")
     if not isinstance(api_key, str):
         raise not_understood()
     return api_key

@@ -1,93 +1,99 @@
 """The timing that leases and sessions share."""
 
-import asyncio
 import math
-from collections.abc import Awaitable, Callable
+from typing import Protocol
 
 from evermind._core.core import Core
-from evermind._errors import GRANT_ENDED, EvermindError
+from evermind._errors import GRANT_ENDED, EvermindError, closed
 from evermind._http.request import Request
+from evermind._runtime.task import Waiter
+from evermind._runtime.timers import Timer
 from evermind._time import now
 
 # The delay after a failed renewal.
 _AGAIN = 0.5
+# Renewals start at multiples of 1 % of the lease, or of this time, so that they share batches.
+_TICK_MAX = 0.1
+
+
+class Renewed(Protocol):
+    """A lease or a session."""
+
+    async def renew(self) -> float:
+        """Send a request from `Renewal.request`, and return the new deadline."""
+
+    def lose(self, cause: EvermindError | None) -> object:
+        """Report the loss, and stop the renewal."""
 
 
 class Renewal:
-    """Renews when two thirds of `span` are left, and calls `lose` at the deadline.
+    """Renews when two thirds of `span` are left, and reports the loss at the deadline."""
 
-    `renew` creates its requests with `request`, and returns the new deadline.
-    """
-
-    task: "asyncio.Task[None] | None" = None
-    _timer: asyncio.TimerHandle | None = None
+    is_running = False
+    _timer: Timer | None = None
     _request: Request | None = None
+    _waiter: Waiter | None = None
     _not_before = -math.inf
-    _is_stopped = False
 
-    def __init__(
-        self,
-        core: Core,
-        span: float,
-        deadline: float,
-        renew: Callable[[], Awaitable[float]],
-        lose: Callable[[EvermindError | None], object],
-    ) -> None:
+    def __init__(self, core: Core, span: float, deadline: float, owner: Renewed) -> None:
         self.deadline = deadline
         self._core = core
         self._span = span
-        self._renew = renew
-        self._lose = lose
+        self._owner: Renewed | None = owner
 
     def request(self, path: str, body: dict[str, object]) -> Request:
         """Create a request that leaves time for the other nodes if one hangs."""
-        self._request = Request(path, body, hedge=min(max(self._span / 10, 0.25), 1))
+        hedge = min(max(self._span / 10, 0.25), 1)
+        self._request = Request(path, body, hedge=hedge, timeout=self.deadline - now())
         return self._request
 
     def review(self) -> None:
         """Report the loss or start a renewal if it is due, and set the timer."""
-        if self._is_stopped:
+        if not self._owner:
             return
-        if self._timer:
-            self._timer.cancel()
         time = now()
         if time >= self.deadline:
-            self._lose(self._request.trouble if self._request else None)
+            self._owner.lose(self._request.trouble if self._request else None)
             return
         due = max(self.deadline - self._span * 2 / 3, self._not_before)
-        if time >= due and not self.task:
-            self.task = self._core.spawn(self._run())
-            self.task.add_done_callback(self._finished)
-        wake = self.deadline if self.task else min(due, self.deadline)
-        self._timer = self._core.loop.call_later(wake - time, self.review)
+        if time >= due and not self.is_running:
+            self.is_running = True
+            self._core.runtime.spawn(self._run())
+        tick = min(max(self._span / 100, 0.001), _TICK_MAX)
+        wake = math.inf if self.is_running else math.ceil(due / tick) * tick
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._core.runtime.timers.call_at(min(wake, self.deadline), self.review)
+
+    async def finish(self, end: float) -> None:
+        """Wait until the renewal in progress has ended, but not beyond `end`."""
+        self._waiter = Waiter()
+        await self._waiter.until(end)
 
     def stop(self) -> None:
         """Cancel the timer and the renewal in progress."""
-        self._is_stopped = True
-        # Without the references back, a released lock needs no garbage collection.
-        del self._renew, self._lose
+        # Without the reference back, a released lock needs no garbage collection.
+        self._owner = None
         if self._timer:
             self._timer.cancel()
-        if self.task:
-            self.task.cancel()
+        if self._request:
+            self._request.abort(closed())
 
     async def _run(self) -> None:
         try:
-            deadline = await self._renew()
-        except GRANT_ENDED as error:
-            self._lose(error)
+            deadline = await self._owner.renew() if self._owner else self.deadline
         except EvermindError as error:
             self._not_before = now() + _AGAIN
             if self._request:
                 self._request.trouble = error
+            if self._owner and isinstance(error, GRANT_ENDED):
+                self._owner.lose(error)
         else:
             self._request = None
             # Another thread may have seen the deadline pass, and a loss is final.
             if now() < self.deadline:
                 self.deadline = deadline
-
-    def _finished(self, task: "asyncio.Task[None]") -> None:
-        self.task = None
-        if not task.cancelled() and task.exception():
-            self._not_before = now() + _AGAIN
+        self.is_running = False
         self.review()
+        if self._waiter:
+            self._waiter.wake()

@@ -1,63 +1,58 @@
 """A session, and its locks."""
 
-import asyncio
-import contextlib
+import logging
 import math
 from collections.abc import Callable
 from typing import Any
 
-from evermind._core.acquire import RELEASE_HEDGE, RELEASE_MAX, Granted, acquire
+from evermind._core.acquire import Acquire, Granted
 from evermind._core.core import Core
 from evermind._core.grant import Grant
-from evermind._core.leased import unique_uuid
+from evermind._core.release import Release
 from evermind._core.renewal import Renewal
-from evermind._errors import EvermindError, LockLost, closed, not_understood
+from evermind._errors import EvermindError, LockLost, closed, is_deliberate, not_understood
 from evermind._http.attempt import Attempt, numbers
+from evermind._http.operations import ClientId
 from evermind._http.request import Request
-from evermind._options import Terms
+from evermind._runtime.timers import Timer
 from evermind._time import deadline, now
 
 
 class KeptSession:
-    """Sends keep-alives until it is closed or lost."""
+    """Sends keep-alives from `open` until it is closed or lost."""
 
+    id = ""
     error: LockLost | None = None
-    on_lost: Callable[[], None] | None = None
+    _release: Release | None = None
 
-    def __init__(self, core: Core, attempt: Attempt) -> None:
-        (ttl_ms,) = numbers(attempt.result, "expiresIn")
-        if not isinstance(attempt.result.get("id"), str):
-            raise not_understood()
+    def __init__(self, core: Core) -> None:
         self.core = core
-        self.name: str = attempt.result.get("name", "")
+        self.signals: list[Callable[[], object]] = []
+        """Called within the core when the session ends."""
         self.grants: set[Grant] = set()
         self.forced: dict[int, str] = {}
         """The reasons of the forced releases, by fencing token."""
         self.unlisted = 0
         """The number of forced releases that keep-alives have counted, but not listed."""
-        self._body: dict[str, object] = {"session": attempt.result["id"]}
-        self._closing: asyncio.Task[None] | None = None
-        end = deadline(attempt.sent, ttl_ms)
-        self.renewal = Renewal(core, ttl_ms / 1000, end, self._keep_alive, self._lose)
-        core.kept.add(self)
-        self.review()
 
-    @classmethod
-    async def open(cls, core: Core, body: dict[str, Any]) -> "KeptSession":
-        """Open a session."""
-        body = {"owner": core.owner, **body}
+    async def open(self, body: dict[str, Any]) -> None:
+        """Open the session."""
+        core, end = self.core, now() + self.core.config.timeout
         try:
-            attempt = await core.transport.call(Request("/v1/sessions", body))
+            attempt = await self._create(body, end)
         except LockLost:
             # A response was lost, and its session has expired since.
-            attempt = await core.transport.call(Request("/v1/sessions", body))
-        if core.transport.closing.done():
+            attempt = await self._create(body, end)
+        (ttl_ms,) = numbers(attempt.result, "expiresIn")
+        if not isinstance(attempt.result.get("id"), str):
+            raise not_understood()
+        self.name: str = attempt.result.get("name", "")
+        self.renewal = Renewal(core, ttl_ms / 1000, deadline(attempt.sent, ttl_ms), self)
+        self.id = attempt.result["id"]
+        if core.transport.is_closing:
             raise closed()
-        return cls(core, attempt)
-
-    def is_alive(self) -> bool:
-        """Return `True` until the session is closed or lost."""
-        return self.error is None
+        core.kept.add(self)
+        self.renewal.review()
 
     def remaining(self) -> float:
         """Return the seconds until the deadline, or 0."""
@@ -65,68 +60,78 @@ class KeptSession:
             return 0.0
         return max(0.0, self.renewal.deadline - now())
 
-    def review(self) -> None:
-        """Compare the deadline with the clock."""
-        self.renewal.review()
-
     def abort(self, cause: EvermindError) -> None:
         """Report the loss, and leave the request to the closing client."""
-        self._lose(cause)
-        self.core.finally_run.append(self._send_close)
+        self.lose(cause)
+        self.core.after_blocks.append(self.discard)
 
-    async def take(self, core: Core, terms: Terms, wait: float, in_block: bool) -> Grant:
+    async def take(self, acquire: Acquire) -> Grant:
         """Acquire a lock of this session."""
-        if self.error or core is not self.core:
-            raise LockLost(str(self.error or "the session is from another process"), "lock_lost")
-        uuid, start, unlisted = unique_uuid(core, terms), now(), self.unlisted
-        fields = {**self._body, "uuid": uuid}
-        granted = await acquire(core, terms, fields, wait, session=self.is_alive)
-        grant = _SessionGrant(self, terms.keys, uuid, granted, start, unlisted)
-        await grant.begin(in_block)
-        return grant
+        if self.error or acquire.core is not self.core:
+            why = self.error or "the session is from another process or event loop"
+            raise LockLost(str(why), "lock_lost")
+        unlisted = self.unlisted
+        granted = await acquire.send(self)
+        return await _SessionGrant(self, acquire, granted, unlisted).begin(acquire)
 
-    def discard(self) -> "asyncio.Task[None]":
-        """Close the session in the background."""
-        if not self._closing:
-            self._lose(EvermindError("it was closed"))
-            self._closing = self.core.spawn(self._send_close())
-        return self._closing
+    def discard(self) -> None:
+        """Close the session in the background. Also completes a `close` that was interrupted."""
+        if self.id:
+            self._begin_close().detach()
 
     async def close(self) -> None:
-        """Close the session within 2 s."""
-        if not self.core.transport.closing.done():
-            await asyncio.wait([self.discard()])
+        """Close the session within `timeout`, or else in the background."""
+        if not self._release and not self.core.transport.is_closing:
+            await self._begin_close().send()
 
-    async def _send_close(self) -> None:
-        path = "/v1/sessions/close"
-        with contextlib.suppress(EvermindError):
-            request = Request(path, self._body, hedge=RELEASE_HEDGE, timeout=RELEASE_MAX)
-            await self.core.transport.call(request)
-
-    async def _keep_alive(self) -> float:
-        request = self.renewal.request("/v1/sessions/keepalive", self._body)
+    async def renew(self) -> float:
+        """Send a keep-alive, and return the new deadline."""
+        for grant in self.grants:
+            grant.warn_if_dropped()
+        request = self.renewal.request("/v1/sessions/keepalive", {"session": self.id})
         attempt = await self.core.transport.call(request)
         result = attempt.result
         (ttl_ms,) = numbers(result, "expiresIn")
         if result.get("preferOtherNode"):
             self.core.transport.move_on()
         known = len(self.forced) + self.unlisted
-        for each in result.get("forceReleased", ()):
-            self.forced[each["fencingToken"]] = each.get("reason", "")
-        self.unlisted = max(self.unlisted, result.get("forceReleaseCount", 0) - len(self.forced))
+        try:
+            for each in result.get("forceReleased", ()):
+                self.forced[each["fencingToken"]] = each.get("reason", "")
+            unlisted = result.get("forceReleaseCount", 0) - len(self.forced)
+        except (KeyError, TypeError):
+            raise not_understood() from None
+        self.unlisted = max(self.unlisted, unlisted)
         if len(self.forced) + self.unlisted > known:
             self._review_grants()
         return deadline(attempt.sent, ttl_ms)
 
-    def _lose(self, cause: EvermindError | None) -> None:
+    def lose(self, cause: EvermindError | None) -> None:
+        """Report the end of the session and of its locks. Only the first cause counts."""
         if not self.error:
             why = cause or "it was not kept alive in time"
             self.error = LockLost(f"the session has ended: {why}", "lock_lost")
-            self.renewal.stop()
-            self.core.kept.discard(self)
-            self._review_grants()
-            if self.on_lost:
-                self.on_lost()
+            self.error.__cause__ = cause
+            if not is_deliberate(cause):
+                self.core.reporter.log(logging.WARNING, "%s (%s)", self.error, self.name)
+                self.core.reporter.emit("loss", None, self.error)
+        self.renewal.stop()
+        self.core.kept.discard(self)
+        self._review_grants()
+        for signal in self.signals:
+            signal()
+
+    def _begin_close(self) -> Release:
+        self.lose(EvermindError("it was closed", "session_closed"))
+        if not self._release:
+            self._release = Release(self.core, None, {"session": self.id}, self.renewal.deadline)
+        return self._release
+
+    async def _create(self, body: dict[str, Any], end: float) -> Attempt:
+        # The request has no uuid. With a shared id, clones of this process would get one session.
+        body = {"owner": self.core.owner, **body}
+        request = Request("/v1/sessions", body, timeout=end - now(), client=ClientId())
+        return await self.core.transport.call(request)
 
     def _review_grants(self) -> None:
         for grant in list(self.grants):
@@ -136,20 +141,11 @@ class KeptSession:
 class _SessionGrant(Grant):
     """Lasts until its session ends, its `maxHold` passes, or it is released by force."""
 
-    _timer: asyncio.TimerHandle | None = None
+    _timer: Timer | None = None
 
-    def __init__(
-        self,
-        session: KeptSession,
-        keys: tuple[str, ...],
-        uuid: str,
-        granted: Granted,
-        start: float,
-        unlisted: int,
-    ) -> None:
-        super().__init__(session.core, keys, uuid, granted)
-        self.session = session.is_alive
-        self._kept = session
+    def __init__(self, session: KeptSession, acquire: Acquire, granted: Granted, unlisted: int):
+        super().__init__(acquire, granted)
+        self._session = session
         self._unlisted = unlisted
         hold_ms = granted.config.get("maxHold")
         if hold_ms is None:
@@ -158,20 +154,17 @@ class _SessionGrant(Grant):
             self._end_at = deadline(granted.sent, granted.waited_ms + hold_ms)
         else:
             # An earlier request may have got the grant. `expiresIn` never exceeds `maxHold`.
-            self._end_at = max(granted.deadline, deadline(start, hold_ms))
-        session.grants.add(self)
+            self._end_at = max(granted.deadline, deadline(acquire.start, hold_ms))
 
     def deadline(self) -> float:
-        return min(self._kept.renewal.deadline, self._end_at)
+        return min(self._session.renewal.deadline, self._end_at)
 
     def review(self) -> None:
-        session = self._kept
+        session = self._session
         if now() >= session.renewal.deadline:
-            session.review()
+            session.renewal.review()
         if not self.is_held:
             return
-        if self._timer:
-            self._timer.cancel()
         if session.error:
             self.lose(session.error)
         elif (reason := session.forced.get(self.granted.token)) is not None:
@@ -180,10 +173,17 @@ class _SessionGrant(Grant):
             self.lose(LockLost("it may be among many forced releases", "force_released"))
         elif now() >= self._end_at:
             self.lose(LockLost("its max_hold has passed", "lock_lost"))
-        elif self._end_at < math.inf:
-            self._timer = self.core.loop.call_later(self._end_at - now(), self.review)
+
+    async def _start(self) -> None:
+        self._session.grants.add(self)
+        if self._end_at < math.inf:
+            self._timer = self.core.runtime.timers.call_at(self._end_at, self.review)
+        self.review()
 
     def _stop(self) -> None:
-        self._kept.grants.discard(self)
+        self._session.grants.discard(self)
         if self._timer:
             self._timer.cancel()
+
+    def _expiry(self) -> KeptSession | None:
+        return None if self._session.error else self._session

@@ -1,41 +1,42 @@
 """The limit on acquires that wait at a node."""
 
-import asyncio
 import sys
 
+from evermind._runtime.task import Waiter
+
 _SLOTS_MAX = 1000
+_SLOTS_DEFAULT = 256
 
 
 class WaitSlots:
     """A first-come semaphore that leaves file descriptors for renewals and for the application."""
 
     def __init__(self) -> None:
-        self._free = _SLOTS_MAX
+        self._size = _SLOTS_DEFAULT
         if sys.platform != "win32":
             import resource
 
             files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-            if files != resource.RLIM_INFINITY:
-                # A wait has up to two connections, so waits take at most half of the descriptors.
-                self._free = min(_SLOTS_MAX, files // 4)
-        self._queue: dict[asyncio.Future[None], None] = {}
+            # A wait has two connections, and briefly three.
+            is_limited = files != resource.RLIM_INFINITY
+            self._size = min(_SLOTS_MAX, files // 4) if is_limited else _SLOTS_MAX
+        self._holders: set[Waiter] = set()
+        self._queue: dict[Waiter, None] = {}
 
-    def take(self) -> "asyncio.Future[None] | None":
-        """Take a slot and return `None`, or return a future that is done when it has a slot."""
-        if self._free:
-            self._free -= 1
-            return None
-        claim = asyncio.get_running_loop().create_future()
-        self._queue[claim] = None
-        return claim
+    def take(self, waiter: Waiter) -> bool:
+        """Return `True` if `waiter` has a slot. Otherwise it is woken when it gets one."""
+        if waiter in self._holders or len(self._holders) < self._size:
+            self._holders.add(waiter)
+            return True
+        self._queue[waiter] = None
+        return False
 
-    def leave(self, claim: "asyncio.Future[None] | None") -> None:
-        """Give up the result of `take`."""
-        if claim and not claim.done():
-            del self._queue[claim]
-        elif self._queue:
+    def leave(self, waiter: Waiter) -> None:
+        """Give up a slot, or the wait for it."""
+        self._holders.discard(waiter)
+        self._queue.pop(waiter, None)
+        if self._queue and len(self._holders) < self._size:
             successor = next(iter(self._queue))
+            self._holders.add(successor)
             del self._queue[successor]
-            successor.set_result(None)
-        else:
-            self._free += 1
+            successor.wake()

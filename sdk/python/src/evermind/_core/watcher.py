@@ -8,13 +8,15 @@ from evermind._core.core import Core
 from evermind._core.plain import holders
 from evermind._errors import EvermindError, not_understood
 from evermind._http.request import Request
-from evermind._options import full_key
+from evermind._options import full_key, without_prefix
 from evermind._records import Event, Leader
 
 # The duration of a poll, and the time for its response after that. Only a response shows that a
 # node is alive, so both are short: two silent attempts fit into the default lease.
 _POLL_MS = 3000
 _POLL_GRACE = 1.5
+# The limit of one call, which is enough to ask each node for a cursor that another has dropped.
+_READ_MAX = 30.0
 
 
 class Watcher:
@@ -52,7 +54,7 @@ class Watcher:
             page = await _read(core, "/v1/events", query, "cursor_gone")
             if page is not None:
                 self._cursor = _cursor(page)
-                return [_event(each) for each in page["events"] if self._is_news(each)]
+                return [_event(core, each) for each in page["events"] if self._is_news(each)]
             events.append({"type": "lagged"})
         # The cursor comes first, so that no change after `lagged` or the snapshot is missed.
         cursor = _cursor(await _read(core, "/v1/events", {**self._filter, "wait": 0}))
@@ -60,7 +62,7 @@ class Watcher:
         if self._has_snapshot:
             events += [*await self._snapshot(core), {"type": "progress", "cursor": cursor}]
         self._cursor = cursor
-        return [_event(each) for each in events]
+        return [_event(core, each) for each in events]
 
     async def _snapshot(self, core: Core) -> list[dict[str, Any]]:
         locks = []
@@ -103,8 +105,10 @@ class Leaders:
         if event.type == "lagged":
             self._is_listed = False
         elif event.type == "granted" or (event.type == "held" and not event.data.get("released")):
-            self._is_listed = True
-            if token > self._newest:
+            # After a gap the token may be lower, because the cluster may have been restored.
+            is_first, self._is_listed = not self._is_listed, True
+            is_known = self._has_leader and token == self._newest
+            if token > self._newest or (is_first and not is_known):
                 self._newest, self._has_leader = token, True
                 yield Leader(token, event.owner)
         elif self._has_leader is not False:
@@ -121,7 +125,7 @@ async def _read(
     """Repeat a read until it succeeds. Return `None` after the error code `absent`."""
 
     async def attempt() -> dict[str, Any] | None:
-        request = Request(f"{path}?{urlencode(query)}", method="GET", hedge=1)
+        request = Request(f"{path}?{urlencode(query)}", method="GET", timeout=_READ_MAX)
         if "after" in query:
             request.window, request.grace = _POLL_MS / 1000, _POLL_GRACE
         try:
@@ -140,6 +144,7 @@ def _cursor(page: dict[str, Any] | None) -> str:
     return str(page["cursor"])
 
 
-def _event(data: dict[str, Any]) -> Event:
+def _event(core: Core, fields: dict[str, Any]) -> Event:
+    data = without_prefix(core.prefix, fields)
     get = data.get
     return Event(data["type"], get("key"), get("fencingToken"), get("owner"), get("cursor"), data)

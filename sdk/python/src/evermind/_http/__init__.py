@@ -1,1 +1,1 @@
-"""Requests: connections, batches, retries, failover and deduplication."""
+"""Requests without I/O: lanes, batches, retries, failover and deduplication."""

@@ -1,20 +1,30 @@
 """One try of a call."""
 
 import json
+import ssl
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
-from evermind._errors import NOTHING_DONE, EvermindError, Unavailable, class_of, not_understood
-from evermind._http.connection import Cancel, Response
-from evermind._http.endpoint import Endpoint, NotSent
+from evermind._errors import (
+    NOTHING_DONE,
+    EvermindError,
+    OutcomeUnknown,
+    Unavailable,
+    class_of,
+    not_understood,
+)
+from evermind._http.node import Node
 from evermind._http.request import Request
 from evermind._http.secrets import redact
+from evermind._runtime.connection import NotSent
+from evermind._runtime.parser import Response
 from evermind._time import now
 
+_EXPIRED = ("client_expired", "operation_stale", "idempotency_mismatch")
 _CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
 
 
-def is_plaintext(failure: BaseException | None) -> bool:
+def _is_plaintext(failure: BaseException | None) -> bool:
     """Return `True` if the reply to a TLS handshake was not TLS."""
     # The reason depends on the version of OpenSSL.
     reasons = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -25,9 +35,17 @@ def _hint(failure: Exception) -> str:
     """Return the end of the message for a failure that a wrong endpoint usually causes."""
     if isinstance(failure.__cause__, ConnectionRefusedError):
         return "; hint: check that the cluster is running, and check EVERMIND_BASE_URL"
-    if is_plaintext(failure):
+    if _is_plaintext(failure):
         return "; hint: if the cluster does not use TLS, use http://"
+    if isinstance(failure.__cause__, ssl.SSLCertVerificationError):
+        return "; hint: check the endpoint's name, and ca_file or EVERMIND_CA_FILE"
     return ""
+
+
+class _Exchange(Protocol):
+    def may_arrive(self) -> bool: ...
+    def mark_slow(self) -> None: ...
+    def retry_time(self, ceiling: float) -> float: ...
 
 
 class Attempt:
@@ -39,8 +57,16 @@ class Attempt:
     operation = ""
     is_single = False
     """True if it must not be, or was not, part of a batch."""
-    is_fresh = False
-    """True if it needs a new connection."""
+    may_wait = False
+    """True if the body has a window."""
+    is_repeat = False
+    needs_token = False
+    avoid: frozenset[Node] = frozenset()
+    """The nodes that the call has tried."""
+    exchange: _Exchange | None = None
+    """The HTTP request, once the attempt has left the client's queue."""
+    is_outdated = False
+    """True if it has failed with an API key or a CA that has been replaced since."""
     is_open = True
     is_done = False
     is_foreign = False
@@ -49,17 +75,14 @@ class Attempt:
     """True if the connection broke or was refused."""
     window_end: float | None = None
     """The earliest end of this attempt's window, if the wait is longer."""
-    cancel: Cancel | None = None
+    cancel: Callable[[], object] | None = None
     error: EvermindError | None = None
     result: dict[str, Any]
 
-    def __init__(
-        self, request: Request, body: str, turn: int, endpoint: Endpoint, wake: Callable[[], None]
-    ) -> None:
+    def __init__(self, request: Request, body: str, node: Node, wake: Callable[[], None]) -> None:
         self.request = request
         self.body = body
-        self.turn = turn
-        self.endpoint = endpoint
+        self.node = node
         self.sent = now()
         self._wake = wake
 
@@ -70,12 +93,13 @@ class Attempt:
             if self.cancel:
                 self.cancel()
                 self.cancel = None
+            self.request.may_have_arrived |= bool(self.exchange and self.exchange.may_arrive())
 
     def receive(self, outcome: Response | Exception) -> None:
-        """Take the response to a single request, or the reason why there is none."""
+        """Take a whole response, or the reason why there is none."""
         if isinstance(outcome, Exception):
             self.is_broken = True
-            message = f"no response from {self.endpoint.name}: {outcome}{_hint(outcome)}"
+            message = f"no response from {self.node.name}: {outcome}{_hint(outcome)}"
             error = Unavailable(message, "unreachable")
             error.__cause__ = outcome
             self._finish(error)
@@ -104,31 +128,50 @@ class Attempt:
             error = not_understood()
         elif status < 400:
             # Another origin must not get the API key.
-            message = f"{self.endpoint.name} redirects: use its target as the endpoint"
+            message = f"{self.node.name} redirects: use its target as the endpoint"
             error = EvermindError(message, "redirected")
         else:
-            message = f"HTTP {status} from {self.endpoint.name}, without an Evermind error"
+            message = f"HTTP {status} from {self.node.name}, without an Evermind error"
             error = class_of(f"http_{status}")(message, f"http_{status}")
         error.status, error.retry_after = status, retry_after
         self._finish(error)
 
-    def expire(self) -> None:
-        """Give up, if the request is still in progress."""
-        if self.is_open:
-            if self.cancel:
-                self.cancel()
-            self._finish(self.overdue())
-
-    def overdue(self) -> Unavailable:
+    def overdue(self) -> EvermindError:
         """Create the error for a response that has not arrived in time."""
-        return Unavailable(f"no response from {self.endpoint.name} in time", "unreachable")
+        message = f"no response from {self.node.name} in time"
+        if self.request.once and self.exchange:
+            return OutcomeUnknown(message, "outcome_unknown")
+        return Unavailable(message, "unreachable")
+
+    def is_waiting(self) -> bool:
+        """Return `True` if the attempt was sent as a request that may wait at its node."""
+        return self.may_wait and self.is_single and self.exchange is not None
+
+    def is_queued(self) -> bool:
+        """Return `True` if a batch reports that the acquire has to wait."""
+        if self.is_single or self.error or not self.is_done:
+            return False
+        return self.may_wait and bool(self.result.get("queued"))
+
+    def is_final(self) -> bool:
+        """Return `True` if the attempt has the outcome of its call."""
+        if self.error:
+            return not (self.is_temporary() or self._is_lapsed())
+        return self.is_done and not self.is_queued()
+
+    def is_untrusted(self) -> bool:
+        """Return `True` if the node has no certificate that the client accepts."""
+        failure = self.error.__cause__ if self.error else None
+        if not failure or self.is_outdated:
+            return False
+        return isinstance(failure.__cause__, ssl.SSLCertVerificationError) or _is_plaintext(failure)
 
     def is_temporary(self) -> bool:
         """Return `True` if the attempt has failed, and another may succeed."""
         if not self.error:
             return False
         status = self.error.status
-        if status is None:
+        if status is None or self.is_outdated:
             return True
         if self.is_foreign:
             return status >= 500 or status in (408, 429)
@@ -137,9 +180,9 @@ class Attempt:
 
     def is_expired(self) -> bool:
         """Return `True` if the cluster no longer accepts the operation's number."""
-        return self.error is not None and self.error.code in ("client_expired", "operation_stale")
+        return self.error is not None and self.error.code in _EXPIRED
 
-    def is_lapsed(self) -> bool:
+    def _is_lapsed(self) -> bool:
         """Return `True` if a refusal only ends one window of a longer wait, after a pause."""
         is_held = self.error is not None and self.error.code == "lock_held"
         return is_held and self.window_end is not None and self.window_end <= now()
@@ -153,13 +196,14 @@ class Attempt:
         """Return `True` if the request was certainly not applied. A proxy's 503 is no proof."""
         error = self.error
         return error is not None and (
-            error.status == 429
-            or error.code in (*NOTHING_DONE, "internal", "client_expired")
+            error.status in (401, 429)
+            or error.code in (*NOTHING_DONE, "internal", *_EXPIRED)
             or not self.has_arrived()
         )
 
     def _finish(self, error: EvermindError | None) -> None:
         if self.is_open:
+            self.request.may_have_arrived |= not (error and isinstance(error.__cause__, NotSent))
             self.is_open = False
             self.is_done = True
             self.error = error

@@ -1,35 +1,45 @@
-"""The delays between the attempts of a call."""
+"""The pace of retries."""
 
 import random
 
-# A call fails after this many seconds without success.
-_TROUBLE_MAX = 30.0
+from evermind._time import now
+
 _CEILING_FIRST = 0.05
 _CEILING_MAX = 2.0
+_TOKENS_MAX = 100.0
+_TOKENS_PER_SUCCESS = 0.1
+_TOKENS_PER_SECOND = 10.0
 
 # The global generator belongs to the application, which may have seeded it.
 jitter = random.SystemRandom().random
 
 
-class Backoff:
-    """Exponential backoff with full jitter."""
+def ceiling(failures: int) -> float:
+    """Return the longest delay of exponential backoff, after this many earlier failures."""
+    return min(_CEILING_FIRST * (1 << min(failures, 8)), _CEILING_MAX)
 
-    _since: float | None = None
-    _ceiling = _CEILING_FIRST
 
-    def reset(self) -> None:
-        """Record that the call was waiting for its lock rather than failing."""
-        self._since = None
-        self._ceiling = _CEILING_FIRST
+class Budget:
+    """A token bucket for hedges and retries, as in gRFC A6."""
 
-    def note(self, since: float) -> float:
-        """Record that the call has been failing since this time. Return the earliest such time."""
-        if self._since is None:
-            self._since = since
-        return self._since
+    def __init__(self) -> None:
+        self._tokens = _TOKENS_MAX
+        self._updated = now()
 
-    def next(self, since: float, now: float, least: float) -> float | None:
-        """Record a failure. Return a delay of at least `least` seconds, or `None` to give up."""
-        delay = least + jitter() * self._ceiling
-        self._ceiling = min(self._ceiling * 2, _CEILING_MAX)
-        return delay if now + delay < self.note(since) + _TROUBLE_MAX else None
+    def reward(self) -> None:
+        """Record a successful operation."""
+        self._tokens += _TOKENS_PER_SUCCESS
+
+    def take(self) -> bool:
+        """Take a token. Return `False` if there is none."""
+        time = now()
+        self._tokens = min(self._tokens + (time - self._updated) * _TOKENS_PER_SECOND, _TOKENS_MAX)
+        self._updated = time
+        if self._tokens < 1:
+            return False
+        self._tokens -= 1
+        return True
+
+    def refilled(self) -> float:
+        """Return the time by which an empty bucket has a token."""
+        return self._updated + 1 / _TOKENS_PER_SECOND

@@ -1,6 +1,7 @@
 """Numbered operations, which take effect once despite retries (docs/reference/clients.md)."""
 
 import os
+from collections import deque
 
 from evermind._time import now
 
@@ -8,6 +9,8 @@ from evermind._time import now
 _RANGES_MAX = 16
 # The cluster drops a client id after 60 s of inactivity.
 _IDLE_MAX = 30.0
+# An operation tries this many ids in turn, and then creates one.
+_PROBES_MAX = 8
 
 
 class ClientId:
@@ -32,9 +35,10 @@ class Operation:
     an earlier operation of that id.
     """
 
-    def __init__(self, clients: list[ClientId], width: int, client: ClientId | None) -> None:
+    def __init__(self, clients: deque[ClientId], width: int, client: ClientId | None) -> None:
         self._clients = clients
         self._width = width
+        self._is_pinned = client is not None
         self._begin(client)
 
     def _begin(self, client: ClientId | None) -> None:
@@ -44,26 +48,27 @@ class Operation:
         self.renew()
 
     def _choose(self) -> ClientId:
-        index = 0
-        while index < len(self._clients):
-            client = self._clients[index]
+        clients = self._clients
+        for _ in range(min(len(clients), _PROBES_MAX)):
+            client = clients[0]
             if not client.load and now() - client.heard > _IDLE_MAX:
-                del self._clients[index]
+                clients.popleft()
             elif client.load + self._width <= _RANGES_MAX:
                 return client
             else:
-                index += 1
-        self._clients.append(ClientId())
-        return self._clients[-1]
+                clients.rotate(-1)
+        clients.appendleft(ClientId())
+        return clients[0]
 
     def renew(self) -> None:
         """Continue under a new number."""
         client = self.client
         if len(self._numbers) == self._width:
             client.open.remove(self._numbers.pop(0))
-        self._numbers.append(client.next)
-        client.open.append(client.next)
-        client.next += 1
+        # In this order, a `KeyboardInterrupt` cannot give two operations one number.
+        number, client.next = client.next, client.next + 1
+        client.open.append(number)
+        self._numbers.append(number)
 
     def header(self) -> str:
         """Return the value of `Evermind-Operation`."""
@@ -92,10 +97,10 @@ class Operation:
             # The other ids have probably been dropped too, and trying each would take a retry.
             self._clients.clear()
         self.settle()
-        self._begin(None)
+        self._begin(ClientId() if self._is_pinned else None)
 
     def settle(self) -> None:
         """End the operation. Later requests tell the cluster not to apply it any more."""
         self.client.load -= self._width
-        for number in self._numbers:
-            self.client.open.remove(number)
+        while self._numbers:
+            self.client.open.remove(self._numbers.pop())

@@ -1,18 +1,35 @@
 """The description of a call."""
 
 import json
+import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from evermind._errors import EvermindError
 from evermind._http.operations import ClientId
+from evermind._runtime.task import Waiter
+
+LANE_WIDTHS = {"renewal": 4, "release": 4, "acquire": 16}
+"""The most requests in flight to one node."""
+_LANES = {
+    "/lock/extend": "renewal",
+    "/v1/sessions/keepalive": "renewal",
+    "/lock/release": "release",
+    "/v1/sessions/close": "release",
+}
+BATCH_OPERATIONS = {
+    "/lock/acquire": "acquire",
+    "/lock/extend": "extend",
+    "/lock/release": "release",
+    "/v1/sessions/keepalive": "keepAlive",
+}
 
 encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 """Returns JSON in ASCII, so its length is its size in bytes."""
 
 
-@dataclass(slots=True, repr=False)
+@dataclass(slots=True, repr=False, eq=False)
 class Request:
     """An API request with its time limits, in seconds."""
 
@@ -23,12 +40,14 @@ class Request:
     """The longest wait for a lock or an event."""
     window_max: float = 0
     """For an acquire: the longest window that the server allows. A longer wait is renewed."""
-    grace: float = 12
-    """The time for the response after the window: the server's 10 s, and 2 s for the network."""
+    grace: float | None = None
+    """For a watcher: the time for the response after the window."""
     hedge: float | None = None
-    """The time without a response until the next node is asked too. Default: 1, if there is one."""
+    """The time without a response until the next node is asked too."""
+    overlap_after: float = math.inf
+    """The longest time until a waiting request gets a successor."""
     timeout: float | None = None
-    """The limit of the whole call. Only calls with a limit run while the client is closing."""
+    """The limit of the call after its window. Default: the client's."""
     once: bool = False
     """True to never repeat a request that may have taken effect."""
     alone: bool = False
@@ -39,3 +58,21 @@ class Request:
     """Called if an attempt succeeds in its batch after it was given up."""
     trouble: EvermindError | None = None
     """The call stores its last failure here."""
+    may_have_arrived: bool = False
+    """The call stores whether any attempt has left the client."""
+    is_uncertain: bool = False
+    """The call stores whether an attempt before the last may have taken effect."""
+    traceparent: str | None = None
+    waiter: Waiter | None = None
+    aborted: EvermindError | None = None
+    lane: str = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.lane = _LANES.get(self.path, "acquire")
+        self.alone |= self.path not in BATCH_OPERATIONS
+
+    def abort(self, error: EvermindError) -> None:
+        """Make the call raise `error`."""
+        self.aborted = error
+        if self.waiter:
+            self.waiter.wake()

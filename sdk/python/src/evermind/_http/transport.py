@@ -1,16 +1,19 @@
 """The entry point for calls."""
 
-import asyncio
 import math
+from collections import deque
 
 from evermind._config import Config
-from evermind._errors import closed
+from evermind._errors import EvermindError, closed
 from evermind._http.attempt import Attempt
-from evermind._http.batcher import Batcher
 from evermind._http.call import Call
 from evermind._http.cluster import Cluster
 from evermind._http.operations import ClientId, Operation
 from evermind._http.request import Request
+from evermind._http.router import Router
+from evermind._options import without_prefix
+from evermind._runtime.runtime import Runtime
+from evermind._runtime.task import Waiter
 from evermind._time import now
 
 _NUMBERED = ("/lock/acquire", "/lock/extend", "/lock/release", "/v1/sessions")
@@ -21,58 +24,59 @@ _MOVE_EVERY = 60.0
 class Transport:
     """Sends calls to the nodes of one cluster until one of them answers."""
 
-    def __init__(self, config: Config, api_key: str | None) -> None:
-        self.closing: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.calls: set[Call] = set()
-        self._cluster = Cluster(config, api_key)
-        self._batcher = Batcher(self._cluster)
-        self._clients: list[ClientId] = []
+    def __init__(self, runtime: Runtime, config: Config) -> None:
+        self.is_closing = False
+        self._cluster = Cluster(runtime, config)
+        self._router = Router(self._cluster)
+        self._clients: deque[ClientId] = deque()
+        self._requests: set[Request] = set()
+        self._pauses: set[Waiter] = set()
         self._moved = -math.inf
-        self.is_closed = False
 
     async def call(self, request: Request) -> Attempt:
-        """Return the attempt that has succeeded. Temporary failures are retried for 30 s."""
-        if self.is_closed or (self.closing.done() and not request.timeout):
+        """Return the attempt that has succeeded, or raise within the request's time limit."""
+        if self.is_closing and request.lane != "release":
             raise closed()
+        request.traceparent = self._cluster.runtime.traceparent
         operation = None
         if request.path in _NUMBERED:
             width = 2 if request.window > request.window_max else 1
             operation = Operation(self._clients, width, request.client)
-        call = Call(self._cluster, self._batcher, request, operation)
-        self.calls.add(call)
         try:
-            return await call.run()
+            self._requests.add(request)
+            return await Call(self._cluster, self._router, request, operation).run()
+        except EvermindError as error:
+            error.body = without_prefix(self._cluster.config.prefix, error.body)
+            raise
         finally:
-            self.calls.discard(call)
+            self._requests.discard(request)
             if operation:
-                operation.settle()
                 request.client = operation.client
+                operation.settle()
 
-    async def pause(self, delay: float, *wakers: "asyncio.Future[None]") -> None:
-        """Sleep for `delay` seconds, or until a waker is done. Raise if the client is closing."""
-        futures = (self.closing, *wakers)
-        await asyncio.wait(futures, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
-        if self.closing.done():
+    async def pause(self, delay: float, waiter: Waiter | None = None) -> None:
+        """Sleep for `delay` seconds, or until `waiter` is woken. Raise if the client is closing."""
+        waiter = waiter or Waiter()
+        try:
+            self._pauses.add(waiter)
+            if not self.is_closing:
+                await waiter.until(now() + delay)
+        finally:
+            self._pauses.discard(waiter)
+        if self.is_closing:
             raise closed()
 
     def move_on(self) -> None:
         """Move later calls to the next endpoint, because the current node is busy."""
         if now() - self._moved >= _MOVE_EVERY:
             self._moved = now()
-            self._cluster.leave(self._cluster.turn)
+            self._router.demote(self._router.nodes[0])
 
     def begin_close(self) -> None:
-        """Fail all current and later calls, except the releases, which have a timeout."""
-        self.closing.set_result(None)
-        for call in self.calls:
-            if not call.request.timeout:
-                call.abort(closed())
-
-    async def close(self) -> None:
-        """Fail all calls, and close the connections."""
-        self.is_closed = True
-        for call in self.calls:
-            call.abort(closed())
-        await asyncio.sleep(0)
-        for endpoint in self._cluster.endpoints:
-            await endpoint.close()
+        """Fail all current and later calls, except releases."""
+        self.is_closing = True
+        for request in self._requests:
+            if request.lane != "release":
+                request.abort(closed())
+        for waiter in self._pauses:
+            waiter.wake()

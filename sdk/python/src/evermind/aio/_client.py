@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import math
-import weakref
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from evermind._config import CaFile, ClientConfig, Config, Endpoints
+from evermind._config import ClientConfig, Config, Endpoints, FilePath
 from evermind._core import leased, plain
-from evermind._core.core import Core
+from evermind._core.acquire import Acquire
 from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
-from evermind._errors import closed
+from evermind._http.transport import Transport
 from evermind._options import Keys, LockOptions, Terms, session_body
 from evermind._records import Event, Leader, Lease, LockInfo
+from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import Duration
+from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
+from evermind.aio._runtime import LoopRuntime
 from evermind.aio._session import Session
 
 if TYPE_CHECKING:
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
 class Client:
     """A client of one Evermind cluster, for asyncio. As a context manager, it closes at the end.
 
-    It has the arguments of `evermind.Client`, and works on one event loop at a time. Renewals run
-    on that loop, so code that blocks it for two thirds of a lease can lose the lock. Calls are
-    retried for 30 s on all endpoints, take effect once, and then raise an `EvermindError`. All
-    times are seconds or a `timedelta`.
+    It has the arguments of `evermind.Client`. Several event loops may share it, each with its own
+    connections and locks. Renewals and the `telemetry` hook run on the loop, so code that blocks it
+    for two thirds of a lease can lose the lock. Calls are retried on all endpoints, take effect
+    once, and end at most `timeout` after their wait. All times are seconds or a `timedelta`.
     """
 
     def __init__(
@@ -39,14 +39,28 @@ class Client:
         endpoints: Endpoints = None,
         *,
         api_key: str | None = None,
-        ca_file: CaFile = None,
+        ca_file: FilePath = None,
         prefix: str = "",
         owner: str | None = None,
+        timeout: Duration = 3,
+        api_key_file: FilePath = None,
+        check_reentry: bool = True,
+        telemetry: Callable[[TelemetryEvent], object] | None = None,
+        traceparent: Callable[[], str | None] | None = None,
     ) -> None:
-        self._config = ClientConfig(endpoints, ca_file, api_key, prefix, owner)
+        config = ClientConfig(
+            endpoints,
+            ca_file,
+            timeout,
+            api_key=api_key,
+            api_key_file=api_key_file,
+            prefix=prefix,
+            owner=owner,
+            check_reentry=check_reentry,
+            telemetry=Telemetry(telemetry, traceparent),
+        )
+        self._engine = Engine(config)
         self._prefix = prefix
-        self._current: Core | None = None
-        self._is_closed = False
 
     def lock(self, key: Keys, **options: Unpack[LockOptions]) -> Lock:
         """Create a lock that renews itself while it is held. Sends nothing yet.
@@ -57,7 +71,7 @@ class Client:
             **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other
                 `evermind.LockOptions`.
         """
-        return Lock(self._core, leased.take, Terms(self._prefix, key, options))
+        return Lock(self._engine, leased.take, Terms(self._prefix, key, options))
 
     def campaign(
         self, name: str, *, value: str | None = None, lease: Duration | None = None
@@ -70,7 +84,7 @@ class Client:
             lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
         """
         terms = Terms(self._prefix, name, {"owner": value, "lease": lease, "wait": math.inf})
-        return Lock(self._core, leased.campaign, terms)
+        return Lock(self._engine, leased.campaign, terms)
 
     async def session(
         self,
@@ -87,7 +101,14 @@ class Client:
             metadata: The default metadata of its locks.
         """
         body = session_body(ttl, owner, metadata)
-        return Session(self._core, await KeptSession.open(self._core(), body))
+        runtime, core = self._engine.started()
+        kept = KeptSession(core)
+        try:
+            await runtime.call(kept.open(body), core.config.telemetry.traceparent())
+            return Session(self._engine, runtime, kept)
+        except BaseException:
+            runtime.post(kept.discard)
+            raise
 
     def events(
         self,
@@ -124,7 +145,16 @@ class Client:
         Raises:
             LockNotAcquired: The lock is still held after the wait.
         """
-        return await plain.acquire(self._core(), Terms(self._prefix, key, options, uuid_max=128))
+        terms = Terms(self._prefix, key, options, uuid_max=128)
+        runtime, core = self._engine.started()
+        call = Acquire(core, terms, terms.wait, is_plain=True)
+        try:
+            lease = await runtime.call(plain.acquire(call), core.config.telemetry.traceparent())
+            call.succeed()
+        except BaseException as error:
+            call.fail(error)
+            raise
+        return lease
 
     async def extend(self, key: str, uuid: str, by: Duration) -> float:
         """Add `by` to a lease, up to 24 h. Return the seconds for which it is certain to last.
@@ -133,7 +163,7 @@ class Client:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        return await plain.extend(self._core(), key, uuid, by)
+        return await self._engine.call(plain.extend, key, uuid, by)
 
     async def release(self, key: str, uuid: str, *, after: Duration = 0) -> None:
         """Release a lock. It stays closed for `after`, but not beyond its lease.
@@ -142,11 +172,11 @@ class Client:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        await plain.release(self._core(), key, uuid, after)
+        await self._engine.call(plain.release, key, uuid, after)
 
     async def get(self, key: str) -> LockInfo | None:
         """Return the state of a lock, or `None` if it is free. The read is linearizable."""
-        return await plain.get(self._core(), key)
+        return await self._engine.call(plain.get, key)
 
     async def force_release(
         self, key: str, fencing_token: int, *, reason: str | None = None
@@ -158,26 +188,17 @@ class Client:
         Raises:
             LockNotFound: The lock is free.
         """
-        await plain.force_release(self._core(), key, fencing_token, reason)
+        await self._engine.call(plain.force_release, key, fencing_token, reason)
 
     async def aclose(self) -> None:
         """Fail all calls, release all renewed locks and sessions, and end all tasks.
 
-        Every lock is reported as lost first. A block gets 2 s to end; after that, its lock and all
-        sessions are left to expire. Takes at most 4 s, and never fails. The end of `asyncio.run`
-        does the same, but leaves the client usable on another loop. On another loop than the
-        client's, this call does not wait.
+        Every lock is reported as lost first. A block gets up to 2 s to end; after
+        that, its lock and all sessions are left to expire. Takes at most `timeout`, and never
+        fails. It does not wait for other event loops. The end of `asyncio.run` does the same for
+        its own loop, but leaves the client usable.
         """
-        self._is_closed = True
-        core = self._current
-        if not core or core.is_inherited:
-            return
-        if core.loop is asyncio.get_running_loop():
-            await core.close()
-        else:
-            # That loop may be closed, or not running.
-            with contextlib.suppress(RuntimeError):
-                core.loop.call_soon_threadsafe(core.request_close)
+        await self._engine.close()
 
     async def __aenter__(self) -> Client:
         return self
@@ -185,20 +206,11 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    def _core(self) -> Core:
-        if self._is_closed:
-            raise closed()
-        core = self._current
-        if not core or core.is_inherited or core.loop.is_closed() or core.transport.is_closed:
-            core = self._current = Core(self._config, weakref.ref(self))
-        core.check_loop()
-        return core
-
     async def _watch(self, watcher: Watcher) -> AsyncGenerator[Event, None]:
         while True:
-            for event in await watcher.next_events(self._core()):
+            for event in await self._engine.call(watcher.next_events):
                 # Raises if the client was closed meanwhile.
-                self._core()
+                self._engine.started()
                 yield event
 
 
@@ -206,9 +218,17 @@ async def create_api_key(
     licence_key: str,
     endpoints: Endpoints = None,
     *,
-    ca_file: CaFile = None,
+    ca_file: FilePath = None,
     name: str | None = None,
     permissions: Iterable[str] | None = None,
+    timeout: Duration = 3,
 ) -> str:
     """Create an API key, and return its secret. See `evermind.create_api_key`."""
-    return await plain.create_api_key(Config(endpoints, ca_file), licence_key, name, permissions)
+    config = Config(endpoints, ca_file, timeout)
+    runtime = LoopRuntime()
+    try:
+        transport = Transport(runtime, config)
+        return await runtime.call(plain.create_api_key(transport, licence_key, name, permissions))
+    finally:
+        runtime.post(runtime.stop)
+        await runtime.join()

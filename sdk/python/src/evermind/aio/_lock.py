@@ -4,16 +4,20 @@ import asyncio
 import functools
 import inspect
 import sys
+import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar
 
-from evermind._core.core import Core
+from evermind._core import plain
+from evermind._core.acquire import Acquire
 from evermind._core.grant import Grant
 from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
-from evermind._errors import LockLost, LockNotAcquired
+from evermind._errors import EvermindError, LockLost, LockNotAcquired
 from evermind._options import Terms
 from evermind._records import Lease
 from evermind._time import Duration, millis
+from evermind.aio._engine import Engine
+from evermind.aio._runtime import LoopRuntime
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -22,21 +26,27 @@ T = TypeVar("T")
 class HeldLock(Lease):
     """A lock that is held, and renewed on the event loop until it is released or lost."""
 
-    def __init__(self, grant: Grant, block: "asyncio.Task[Any] | None") -> None:
+    def __init__(
+        self, runtime: LoopRuntime, grant: Grant, block: "asyncio.Task[Any] | None"
+    ) -> None:
         """@private"""  # noqa: D415
-        super().__init__(grant.keys, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
+        super().__init__(grant.names, grant.uuid, grant.granted.token, grant.granted.fence_from, 0)
         self.lost: asyncio.Event = asyncio.Event()
         """An event that is set when the lock may be lost. Work must stop then.
 
         It is set at the deadline without any network, when the cluster reports that the grant has
         ended, and when the client is closed.
         """
+        self._runtime = runtime
         self._grant = grant
         self._block = block
         self._has_cancelled = False
         if sys.version_info >= (3, 11):
             self._cancelling = block.cancelling() if block else 0
-        grant.on_lost = self._report
+        grant.handle = weakref.ref(self)
+        grant.signals.append(self.lost.set)
+        if block:
+            grant.signals.append(self._report)
 
     def remaining(self) -> float:
         """Return the seconds for which the lock is certain to be held, or 0. Needs no network."""
@@ -48,9 +58,10 @@ class HeldLock(Lease):
             raise self._grant.loss()
 
     async def release(self, after: Duration = 0) -> None:
-        """Release the lock, from any task. A second call sends nothing.
+        """Release the lock, from any task or event loop. A second call sends nothing.
 
-        Takes at most 2 s. If no node confirms the release, the lock expires with its lease.
+        Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
+        repeated in the background until the lease has ended.
 
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
@@ -59,21 +70,27 @@ class HeldLock(Lease):
         Raises:
             LockLost: The lock was lost before its release.
         """
-        after_ms = millis("after", after, 0)
-        if self._grant.core.is_inherited:
-            self._grant.is_returned = True
-            raise self._grant.loss()
-        self._grant.core.check_loop()
-        self._grant.is_returned = True
+        grant, after_ms = self._grant, millis("after", after, 0)
+        grant.is_returned = True
         if not self._has_cancelled:
             self._block = None
-        await self._grant.release(after_ms)
+        try:
+            traceparent = grant.core.config.telemetry.traceparent()
+            await self._runtime.call(grant.release(after_ms), traceparent)
+        except BaseException as error:
+            self._runtime.post(functools.partial(grant.discard, after_ms))
+            if not isinstance(error, EvermindError):
+                raise
+            # The client or its loop has stopped, or belongs to the parent process.
+            if not grant.is_released:
+                raise grant.loss(error) from None
+        if grant.error:
+            raise grant.error
 
-    def _report(self, _: LockLost) -> None:
-        self.lost.set()
+    def _report(self) -> None:
         if self._block is asyncio.current_task():
             # Cancelling the running task would hit an `await` that may lie beyond the block.
-            self._grant.core.loop.call_soon(self._cancel_block)
+            self._runtime.loop.call_soon(self._cancel_block)
         else:
             self._cancel_block()
 
@@ -100,13 +117,12 @@ class Lock:
     async generator yields within the block, the cancellation hits its consumer instead.
 
     Tasks may share the object: each acquires a grant of its own. The lock is not re-entrant, so an
-    acquire within its own block, or in a task that the block has started, raises `InvalidRequest`
-    instead of waiting.
+    acquire within its own block raises `InvalidRequest`. A task that the block has started waits.
     """
 
-    def __init__(self, core: Callable[[], Core], take: Take, terms: Terms) -> None:
+    def __init__(self, engine: Engine, take: Take, terms: Terms) -> None:
         """@private"""  # noqa: D415
-        self._core = core
+        self._engine = engine
         self._take = take
         self._terms = terms
         self._holds: Holds[HeldLock] = Holds()
@@ -128,20 +144,36 @@ class Lock:
             timeout: The longest wait. Default: the option `wait` if it was given, else no limit.
 
         Raises:
-            EvermindError: The cluster refused the call, or was unavailable for 30 s.
+            EvermindError: The cluster refused the call, or was unavailable for the whole wait.
         """
         # The grant belongs to the caller, even if `wait_for` runs the coroutine in another task.
         return self._try(asyncio.current_task(), wait_of(self._terms, blocking, timeout))
 
     def release(self, after: Duration = 0) -> Coroutine[Any, Any, None]:
-        """Release the calling task's grant, as `HeldLock.release` does."""
-        return self.held.release(after)
+        """Release the calling task's grant, as `HeldLock.release` does.
+
+        If the object has only one grant, which is from `acquire`, another task may release it,
+        unless that task has itself called `acquire` on the object.
+
+        Raises:
+            RuntimeError: There is no such grant.
+        """
+        return self._holds.to_release(asyncio.current_task()).release(after)
+
+    async def locked(self) -> bool:
+        """Ask the cluster whether anyone holds any of the keys. Needs the permission `read`."""
+        return await self._engine.call(plain.is_locked, self._terms)
+
+    def owned(self) -> bool:
+        """Return `True` if the calling task holds the lock through this object. Sends nothing."""
+        return self._holds.is_owned(asyncio.current_task())
 
     async def __aenter__(self) -> HeldLock:
         return await self._acquire(asyncio.current_task(), self._terms.wait, calling_block())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        held = self._holds.leave_block(asyncio.current_task(), calling_block())
+        held = self._holds.of_block(asyncio.current_task(), calling_block())
+        self._holds.forget(held)
         was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
         try:
             await held.release()
@@ -176,9 +208,22 @@ class Lock:
     async def _acquire(
         self, caller: "asyncio.Task[Any] | None", wait: float, block: int | None
     ) -> HeldLock:
-        core = self._core()
-        refuse_reentry(core, self._terms)
-        grant = await self._take(core, self._terms, wait, block is not None)
-        held = HeldLock(grant, None if block is None else caller)
-        self._holds.add(caller, block, grant, held)
+        runtime, core = self._engine.started()
+        refuse_reentry(core, self._terms, asyncio.current_task())
+        if block is None:
+            self._holds.note_acquire(caller)
+        call, held = Acquire(core, self._terms, wait), None
+        call.in_block = block is not None
+        try:
+            grant = await runtime.call(self._take(call), core.config.telemetry.traceparent())
+            call.succeed()
+            # The hook, or other work of the process, may have outlasted the grant.
+            if not grant.remaining():
+                raise grant.loss()
+            held = HeldLock(runtime, grant, None if block is None else caller)
+            self._holds.add(caller, block, grant, held)
+        except BaseException as error:
+            call.fail(error)
+            self._holds.forget(held)
+            raise
         return held

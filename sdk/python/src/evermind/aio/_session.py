@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from evermind._core.core import Core
 from evermind._core.session import KeptSession
+from evermind._errors import EvermindError
 from evermind._options import Keys, LockOptions, session_terms
+from evermind.aio._engine import Engine
 from evermind.aio._lock import Lock
+from evermind.aio._runtime import LoopRuntime
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -18,15 +19,16 @@ if TYPE_CHECKING:
 class Session:
     """Keeps many locks alive with one request. As a context manager, it closes at the end."""
 
-    def __init__(self, core: Callable[[], Core], kept: KeptSession) -> None:
+    def __init__(self, engine: Engine, runtime: LoopRuntime, kept: KeptSession) -> None:
         """@private"""  # noqa: D415
         self.name: str = kept.name
         """The public name, such as `ses_7`, under which `evermind session list` shows it."""
         self.lost: asyncio.Event = asyncio.Event()
         """An event that is set when the session is closed or may have expired."""
-        self._core = core
+        self._engine = engine
+        self._runtime = runtime
         self._kept = kept
-        kept.on_lost = self.lost.set
+        kept.signals.append(self.lost.set)
         if kept.error:
             self.lost.set()
 
@@ -41,13 +43,16 @@ class Session:
         release, up to a third of the `ttl` later. A failed release is repeated in the background.
         """
         terms = session_terms(self._kept.core.prefix, key, options)
-        return Lock(self._core, self._kept.take, terms)
+        return Lock(self._engine, self._kept.take, terms)
 
     async def aclose(self) -> None:
-        """Close the session, which releases all its locks. Takes at most 2 s, and never fails."""
-        if not self._kept.core.is_inherited:
-            self._kept.core.check_loop()
-            await self._kept.close()
+        """Close the session, which releases its locks. Takes at most `timeout`, and never fails."""
+        try:
+            await self._runtime.call(self._kept.close())
+        except BaseException as error:
+            self._runtime.post(self._kept.discard)
+            if not isinstance(error, EvermindError):
+                raise
 
     async def __aenter__(self) -> Session:
         return self

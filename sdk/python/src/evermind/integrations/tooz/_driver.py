@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from concurrent import futures
 from typing import Any, NoReturn
 
 import tooz
@@ -23,7 +22,7 @@ class EvermindDriver(coordination.CoordinationDriver):
     for TLS. The API key, the nodes and the CA default to the `EVERMIND_*` variables. Options:
 
     - `lock_timeout`: the lease in seconds (10). Others wait this long if the holder dies.
-    - `timeout`: the seconds that `start()` waits for the cluster (5).
+    - `timeout`: the seconds that `start()`, or a call after its wait, waits for the cluster (5).
     - `ca_file`: the CA certificate, in PEM.
     - `prefix`: added to every key; at most 256 bytes.
 
@@ -56,7 +55,7 @@ class EvermindDriver(coordination.CoordinationDriver):
         self._ca_file = options.get("ca_file")
         self._prefix = options.get("prefix", "")
         self._lease = _seconds(options, "lock_timeout", 10)
-        self._start_timeout = _seconds(options, "timeout", 5)
+        self._timeout = _seconds(options, "timeout", 5)
         self._client: evermind.Client | None = None
 
     def get_lock(self, name: bytes) -> EvermindLock:
@@ -65,21 +64,20 @@ class EvermindDriver(coordination.CoordinationDriver):
 
     def _start(self) -> None:
         client = evermind.Client(
-            self._endpoints, api_key=self._api_key, ca_file=self._ca_file, prefix=self._prefix
+            self._endpoints,
+            api_key=self._api_key,
+            ca_file=self._ca_file,
+            prefix=self._prefix,
+            timeout=self._timeout,
         )
-        # tooz expects `start` to report a wrong address. The client alone would retry for 30 s.
-        with futures.ThreadPoolExecutor(1) as pool, tooz_errors():
-            try:
-                pool.submit(_probe, client).result(self._start_timeout)
-                self._client = client
-            except futures.TimeoutError:
-                raise coordination.ToozConnectionError(
-                    f"the cluster did not respond within {self._start_timeout:g} s: "
-                    "check the nodes in the URL, and their certificates"
-                ) from None
-            finally:
-                if self._client is None:
-                    client.close()
+        # tooz expects `start` to report a wrong address.
+        try:
+            with tooz_errors():
+                _probe(client)
+        except BaseException:
+            client.close()
+            raise
+        self._client = client
 
     def _stop(self) -> None:
         client, self._client = self._client, None

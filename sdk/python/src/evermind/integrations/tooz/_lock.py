@@ -29,7 +29,7 @@ class _Hold(NamedTuple):
 class EvermindLock(locking.Lock):
     """A tooz lock, exclusive or shared. Threads may share it, and release it for each other.
 
-    While the cluster is unavailable, a call retries for up to 30 s and then raises
+    While the cluster is unavailable, a call retries for its wait plus `timeout`, and then raises
     `ToozConnectionError`. Other failures raise `ToozError`.
     """
 
@@ -69,7 +69,7 @@ class EvermindLock(locking.Lock):
     def release(self) -> bool:
         """Release the lock. Return `False` if it was not held, or was lost or broken.
 
-        Takes at most 2 s. If no node responds, the lock expires with its lease.
+        Takes at most `timeout`. If no node responds, the release continues in the background.
         """
         with self._mutex:
             hold = self._newest()

@@ -1,0 +1,242 @@
+"""The core on threads.
+
+A caller runs its own task, writes its request and reads the response. One background thread has
+the work that belongs to no single caller: timers, renewals, hedges and batches.
+
+- The core runs under one mutex, and never blocks or calls the application.
+- A caller never runs another caller's task, so its `KeyboardInterrupt` affects only its own call.
+- A caller that finds the mutex taken leaves its task to the background thread. Waiting for both the
+  mutex and the GIL would cost each step of each thread a context switch.
+"""
+
+import _thread
+import math
+import os
+import threading
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+from evermind._blocking.callbacks import Callbacks
+from evermind._blocking.connection import SocketConnection
+from evermind._blocking.waiting import PolledEvent, new_latch, wait_for_socket
+from evermind._runtime.connection import Connection, Target
+from evermind._runtime.native import Poller, WakeupSocket, start_thread
+from evermind._runtime.runtime import Runtime
+from evermind._runtime.task import Steps, Task
+from evermind._time import now
+
+T = TypeVar("T")
+
+_LOSS_THREADS_MAX = 8
+_REPORTS_MAX = 10_000
+# A callback of the application that takes longer is left running.
+_JOIN_MAX = 10.0
+# A caller notices an asynchronous exception, and Ctrl-C on Windows, only when it wakes up. The rate
+# is bounded, because thousands of threads that compete for the GIL starve the renewals.
+_NAP_MIN = 0.5
+_WAKES_PER_SECOND = 50
+
+
+class Reentered(RuntimeError):
+    """The call has interrupted the core, and would wait for itself."""
+
+
+class ThreadRuntime(Runtime):
+    """Runs the core on the callers' threads, and on a daemon thread."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # gevent and eventlet do not patch this class.
+        self._mutex = _thread.RLock()
+        self._holder: int | None = None
+        self._is_working = False
+        self._inbox: deque[Callable[[], object]] = deque()
+        self._poller = Poller()
+        self._wakeup = WakeupSocket()
+        self._sleeps_until = -math.inf
+        self._watched: set[SocketConnection] = set()
+        self._lent: dict[Task[Any], SocketConnection] = {}
+        self._caller: Task[Any] | None = None
+        self._losses = Callbacks(self.timers, _LOSS_THREADS_MAX)
+        self._reports = Callbacks(self.timers, 1, _REPORTS_MAX)
+        self._ended = PolledEvent()
+        self._ident: int | None = None
+        self._thread = start_thread("evermind", self._run)
+
+    def call(self, steps: Steps[T], traceparent: str | None = None) -> T:
+        """Run a coroutine of the core. An exception in the calling thread cancels it."""
+        if self.is_stopped or self.pid != os.getpid():
+            steps.close()
+            raise self.refusal()
+        if self._is_reentered():
+            steps.close()
+            raise Reentered(
+                "a finalizer or signal handler cannot wait for the client: use a thread"
+            )
+        task = Task(steps, traceparent)
+        try:
+            if not self._advance(task):
+                self.post(partial(self._start, task))
+            while connection := self._lent.get(task):
+                ready = wait_for_socket(
+                    self._poller, connection.descriptor, connection.is_writing, self._nap()
+                )
+                self._check_process()
+                if (ready or connection.is_closed) and not self._advance(task, connection):
+                    self._hand_over(task)
+                    break
+            if not task.is_done:
+                self._wait(task)
+        except BaseException:
+            self.post(partial(self._cancel, task))
+            self._hand_over(task)
+            # The exception may have interrupted `_wake`.
+            self._wakeup.set()
+            raise
+        return task.outcome()
+
+    def connect(self, target: Target) -> Connection:
+        return SocketConnection(target, self.connections, self._watch)
+
+    def post(self, function: Callable[[], object]) -> None:
+        if not self.is_stopped and self.pid == os.getpid():
+            self._inbox.append(function)
+            self._wake()
+
+    def call_back(self, function: Callable[[], object], is_optional: bool = True) -> None:
+        (self._reports if is_optional else self._losses).submit(function)
+
+    def join(self, timeout: float) -> None:
+        """Wait until the runtime has stopped, which takes `timeout`, and for its callbacks."""
+        if not self._is_reentered() and self._ended.wait(timeout + _JOIN_MAX):
+            if self._thread:
+                self._thread.join(_JOIN_MAX)
+            self._losses.join(_JOIN_MAX)
+            self._reports.join(_JOIN_MAX)
+
+    def _is_reentered(self) -> bool:
+        return threading.get_ident() in (self._holder, self._ident)
+
+    def _nap(self) -> float:
+        return max(_NAP_MIN, (len(self.tasks) + len(self._inbox)) / _WAKES_PER_SECOND)
+
+    def _check_process(self) -> None:
+        # A waiting greenlet is copied by a fork.
+        if self.pid != os.getpid():
+            raise self.refusal()
+
+    def _advance(self, task: Task[Any], connection: SocketConnection | None = None) -> bool:
+        """Start or continue a task on its caller's thread. Return `False` if the core is busy."""
+        if self._holder is not None or self._is_working or (self._inbox and not connection):
+            return False
+        ident = threading.get_ident()
+        try:
+            if not self._mutex.acquire(blocking=False) or self.is_stopped:
+                return False
+            self._holder = ident
+            if connection and connection.is_busy:
+                connection.advance()
+            if connection and not connection.is_busy:
+                self._take_back(task)
+            if not connection or task in self._ready:
+                self.tasks.add(task)
+                self._caller, self.is_direct = task, task not in self._lent
+                self._step(task)
+        finally:
+            # A signal handler can raise at any call, so `release` must be the first.
+            if self._holder == ident:
+                self._holder, self._caller, self.is_direct = None, None, False
+            try:  # noqa: SIM105
+                self._mutex.release()
+            except RuntimeError:
+                pass
+        if self._ready or self._soon or self.timers.due < self._sleeps_until:
+            self._wake()
+        return True
+
+    def _wait(self, task: Task[Any]) -> None:
+        latch = new_latch()
+        task.on_done = latch.open
+        while not task.is_done:
+            self._check_process()
+            if self._ended.is_set() and not task.is_done:
+                task.steps.close()
+                raise self.refusal()
+            latch.wait(self._nap())
+
+    def _watch(self, connection: SocketConnection) -> None:
+        if self._caller and self.is_direct:
+            self._lent[self._caller] = connection
+            connection.borrower = self._caller
+            self.is_direct = False
+            self._watched.discard(connection)
+        else:
+            connection.borrower = None
+            self._watched.add(connection)
+
+    def _hand_over(self, task: Task[Any]) -> None:
+        self.post(partial(self._take_back, task))
+        if self.is_stopped and self.pid == os.getpid():
+            with self._mutex:
+                self._take_back(task)
+
+    def _take_back(self, task: Task[Any]) -> None:
+        # After an interrupt, the connection may already have another request.
+        if (connection := self._lent.get(task)) and connection.borrower is task:
+            connection.give_back()
+            if connection.is_busy:
+                self._watched.add(connection)
+        self._lent.pop(task, None)
+
+    def _wake(self) -> None:
+        if self._sleeps_until > -math.inf:
+            self._sleeps_until = -math.inf
+            self._wakeup.set()
+
+    def _run(self) -> None:
+        self._ident = threading.get_ident()
+        try:
+            watched = self._work([])
+            while not self.is_stopped:
+                watched = self._work(self._sleep(watched))
+        except BaseException as error:
+            self.failure = error
+        try:
+            with self._mutex:
+                self._shut_down()
+                # Calls that have arrived since the last turn.
+                self._run_inbox()
+                self._shut_down()
+        finally:
+            self._ident = None
+            self._ended.set()
+
+    def _work(self, ready: list[SocketConnection]) -> dict[int, SocketConnection]:
+        self._is_working = True
+        with self._mutex:
+            self._run_inbox()
+            for connection in ready:
+                if connection.is_busy and not connection.borrower:
+                    connection.advance()
+            self._turn()
+            self._watched = {each for each in self._watched if each.is_busy}
+            watched = {each.descriptor: each for each in self._watched}
+            self._sleeps_until = self.timers.due
+        self._is_working = False
+        return watched
+
+    def _run_inbox(self) -> None:
+        for _ in range(len(self._inbox)):
+            self._inbox.popleft()()
+
+    def _sleep(self, watched: dict[int, SocketConnection]) -> list[SocketConnection]:
+        descriptors = {descriptor: each.is_writing for descriptor, each in watched.items()}
+        descriptors[self._wakeup.descriptor] = False
+        timeout = 0 if self._inbox else max(0, self._sleeps_until - now())
+        ready = self._poller.wait(descriptors, None if timeout == math.inf else timeout)
+        self._sleeps_until = -math.inf
+        if self._wakeup.descriptor in ready:
+            self._wakeup.clear()
+        return [watched[descriptor] for descriptor in ready if descriptor in watched]

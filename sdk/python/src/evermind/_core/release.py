@@ -1,0 +1,131 @@
+"""Releases, which are repeated until they are confirmed (docs/reference/clients.md, rule 6)."""
+
+import logging
+from typing import Any, Protocol
+
+from evermind._core.core import Core
+from evermind._errors import GRANT_ENDED, EvermindError, is_unsure
+from evermind._http.operations import ClientId
+from evermind._http.request import Request
+from evermind._runtime.task import Cancelled, Waiter
+from evermind._time import now
+
+# Reaches five nodes within 2 s.
+RELEASE_HEDGE = 0.4
+_PENDING_MAX = 50_000
+# The longest call in the background, and the pause before the next.
+_ROUND_MAX = 10.0
+_ROUND_PAUSE = 0.5
+
+
+class Session(Protocol):
+    """The session of a lock."""
+
+    id: str
+
+    def remaining(self) -> float: ...
+    def discard(self) -> None: ...
+
+
+class Release:
+    """Ends a grant or a wait, or a session if `key` is `None`.
+
+    `until` is the time at which it expires by itself, or else its session.
+    """
+
+    _is_handled = False
+    """True once it has ended, or continues in the background."""
+    _has_warned = False
+
+    def __init__(
+        self,
+        core: Core,
+        key: str | None,
+        body: dict[str, Any],
+        until: float | Session,
+        client: ClientId | None = None,
+    ) -> None:
+        self._core = core
+        self._key = key
+        self._body = body
+        self._until = until
+        self._client = client
+
+    async def send(self) -> EvermindError | None:
+        """Try for `timeout`, and then continue in the background. Return the error, if any."""
+        error = await self._call(self._core.config.timeout)
+        if error and _is_unconfirmed(error):
+            self._warn(error)
+            self.detach()
+        else:
+            self._finish(error)
+        return error
+
+    def detach(self) -> None:
+        """Continue in the background, unless the release has ended."""
+        core = self._core
+        if self._is_handled or core.runtime.is_stopped:
+            return
+        if core.pending_releases >= _PENDING_MAX:
+            self._finish(EvermindError("too many releases are pending", "unconfirmed"))
+            if not isinstance(self._until, float):
+                # No lease would end this lock.
+                self._until.discard()
+            return
+        core.runtime.spawn(self._repeat())
+        core.pending_releases += 1
+        self._is_handled = True
+
+    def _left(self) -> float:
+        return self._until - now() if isinstance(self._until, float) else self._until.remaining()
+
+    async def _repeat(self) -> None:
+        error: EvermindError | None = EvermindError("no node has responded", "unconfirmed")
+        try:
+            while (left := self._left()) > 0:
+                limit = _ROUND_MAX if self._has_warned else self._core.config.timeout
+                error = await self._call(min(left, limit))
+                if not error or not _is_unconfirmed(error):
+                    break
+                self._warn(error)
+                delay = (error.status == 429 and error.retry_after) or _ROUND_PAUSE
+                await Waiter().until(now() + min(delay, self._left()))
+            else:
+                # The lock has expired, or its session has ended, so nothing is left to warn of.
+                self._has_warned = True
+        except Cancelled:
+            error = self._core.runtime.refusal()
+        self._core.pending_releases -= 1
+        self._finish(error)
+
+    async def _call(self, timeout: float) -> EvermindError | None:
+        path = "/lock/release" if self._key else "/v1/sessions/close"
+        request = Request(
+            path, self._body, hedge=RELEASE_HEDGE, timeout=timeout, client=self._client
+        )
+        try:
+            await self._core.transport.call(request)
+        except EvermindError as error:
+            return error
+        return None
+
+    def _finish(self, error: EvermindError | None) -> None:
+        self._is_handled = True
+        if isinstance(error, GRANT_ENDED):
+            error = None
+        elif error:
+            self._warn(error)
+        if self._key:
+            self._core.reporter.emit("release", self._key, error)
+
+    def _warn(self, error: EvermindError) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            name = repr(self._key) if self._key else "a session"
+            message = "the release of %s is not confirmed: %s"
+            self._core.reporter.log(logging.WARNING, message, name, error)
+
+
+def _is_unconfirmed(error: EvermindError) -> bool:
+    # After a 401, the API key file may get a new key.
+    return is_unsure(error) or error.status == 401

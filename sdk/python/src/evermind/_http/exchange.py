@@ -1,0 +1,152 @@
+"""One HTTP request in flight."""
+
+import ssl
+from collections.abc import Callable
+from typing import Protocol
+
+from evermind._http import wire
+from evermind._http.attempt import Attempt
+from evermind._http.backoff import jitter
+from evermind._http.cluster import Cluster
+from evermind._http.pool import Pool
+from evermind._runtime.parser import Response
+from evermind._time import now
+
+# A request that cannot be waiting at its node is closed after this many seconds.
+_SILENCE_MAX = 5.0
+# The longest duration of any request, because proxies close idle connections.
+_REQUEST_MAX = 25.0
+
+
+class _Lane(Protocol):
+    cluster: Cluster
+    pool: Pool
+    demote: Callable[[], None]
+
+    def submit(self, attempt: Attempt) -> None: ...
+    def refuse_batches(self) -> None: ...
+    def finish(self, exchange: "Exchange") -> None: ...
+
+
+class Exchange:
+    """A single request or a batch. Each of its attempts gets an outcome of its own."""
+
+    _is_marked = False
+    _failure: tuple[float, float] | None = None
+
+    def __init__(self, lane: _Lane, attempts: list[Attempt]) -> None:
+        self.sent = now()
+        self.wanted = len(attempts)
+        """The number of attempts that still await the response."""
+        self.may_wait = self.wanted == 1 and attempts[0].may_wait
+        self._is_batch = self.wanted > 1
+        self._lane = lane
+        self._attempts = attempts
+        self._api_key = lane.cluster.config.api_key()
+        self._connection = lane.pool.take()
+        request, limit = attempts[0].request, _SILENCE_MAX
+        if self.may_wait:
+            limit = min(request.window + (request.grace or _SILENCE_MAX), _REQUEST_MAX)
+        self._timer = lane.cluster.runtime.timers.call_at(self.sent + limit, self._expire)
+
+    def start(self) -> None:
+        """Send the request."""
+        cluster, is_repeat = self._lane.cluster, False
+        for attempt in self._attempts:
+            attempt.sent = self.sent
+            attempt.api_key = self._api_key
+            attempt.is_single = not self._is_batch
+            attempt.cancel = self._drop_one
+            attempt.exchange = self
+            is_repeat |= attempt.is_repeat
+        if is_repeat:
+            cluster.reporter.emit("retry")
+        request = wire.encode(self._attempts, cluster.headers(self._api_key))
+        self._connection.send(request, self._receive)
+
+    def may_arrive(self) -> bool:
+        """Return `False` if the request has ended before its connection was open."""
+        return self._connection.is_established or not self._connection.is_closed
+
+    def mark_slow(self) -> None:
+        """Report, once, that the request is late or has failed."""
+        if self._is_marked:
+            return
+        self._is_marked = True
+        if self.wanted or self._connection.is_closed:
+            # The other connections may be dead too, or lead to the same node of a load balancer.
+            self._lane.pool.clear()
+        self._lane.demote()
+
+    def retry_time(self, ceiling: float) -> float:
+        """Return a time with full jitter. The attempts share it, so that they stay a batch."""
+        time, fraction = self._failure = self._failure or (now(), jitter())
+        return time + fraction * ceiling
+
+    def _drop_one(self) -> None:
+        # A cancelled operation stays in the batch. The last cancellation closes the connection.
+        if self.wanted == 1:
+            self._connection.close()
+            self._finish()
+        elif self.wanted:
+            self.wanted -= 1
+
+    def _expire(self) -> None:
+        self._connection.close()
+        self._receive(TimeoutError("timed out"))
+
+    def _finish(self) -> list[Attempt]:
+        attempts, self._attempts, self.wanted = self._attempts, [], 0
+        self._lane.finish(self)
+        self._timer.cancel()
+        return attempts
+
+    def _receive(self, outcome: Response | Exception) -> None:
+        attempts = self._finish()
+        self._lane.pool.put(self._connection)
+        if isinstance(outcome, Response) and not self._lane.cluster.accepts(outcome):
+            outcome = ConnectionError("the response is from another cluster")
+        if self._is_batch and isinstance(outcome, Response) and self._split(attempts, outcome):
+            return
+        is_outdated = self._is_outdated(outcome)
+        for attempt in attempts:
+            attempt.is_outdated = is_outdated
+            attempt.receive(outcome)
+
+    def _split(self, attempts: list[Attempt], response: Response) -> bool:
+        """Deliver the results of a batch. Return `False` if the response applies to all."""
+        results = wire.split_batch(response, len(attempts))
+        if results is None:
+            if not wire.refuses_batch(response):
+                return False
+            self._lane.refuse_batches()
+            for attempt in attempts:
+                self._repeat_alone(attempt)
+            return True
+        for attempt, result in zip(attempts, results, strict=True):
+            if not attempt.is_open:
+                if result["status"] == 200 and attempt.request.on_late:
+                    attempt.request.on_late()
+            elif result["status"] == 429:
+                self._repeat_alone(attempt)
+            else:
+                delay = result.get("retryAfter")
+                delay = delay if type(delay) is int else None
+                attempt.answer(result["status"], result.get("body"), delay)
+        return True
+
+    def _repeat_alone(self, attempt: Attempt) -> None:
+        if attempt.is_open:
+            attempt.is_single = attempt.is_repeat = attempt.request.may_have_arrived = True
+            attempt.needs_token = False
+            attempt.exchange = None
+            self._lane.submit(attempt)
+
+    def _is_outdated(self, outcome: Response | Exception) -> bool:
+        """Return `True` if the API key or the CA was refused, and its file has changed since."""
+        config = self._lane.cluster.config
+        if isinstance(outcome, Response):
+            return outcome.status == 401 and config.api_key(refresh=True) != self._api_key
+        if config.tls and isinstance(outcome.__cause__, ssl.SSLCertVerificationError):
+            return config.tls.get(refresh=True) is not self._connection.target.tls
+        return False

@@ -1,0 +1,114 @@
+"""The bound on requests in flight, and the queue behind it."""
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from evermind._http import wire
+from evermind._http.attempt import Attempt
+from evermind._http.cluster import Cluster
+from evermind._http.exchange import Exchange
+from evermind._http.node import Node
+from evermind._http.pool import Pool
+from evermind._time import now
+
+# The seconds for which a lane sends only single requests after a batch was refused.
+_SINGLES_FOR = 10.0
+# This many overlapping callers send their own requests. With more, batches cost less CPU time.
+_DIRECT_MAX = 4
+# An older request is waiting for its lock or has stalled, and is no sign of load.
+_OVERLAP_MAX = 0.1
+
+
+class _Kind(NamedTuple):
+    """The attempts of one kind share a queue."""
+
+    is_single: bool
+    may_wait: bool
+    needs_token: bool
+
+
+class Lane:
+    """Has at most `width` requests in flight to one node, besides those that may wait there."""
+
+    def __init__(self, cluster: Cluster, node: Node, width: int, demote: Callable[[], None]):
+        self.cluster = cluster
+        self.pool = Pool(cluster, node, width)
+        self.demote = demote
+        self._node = node
+        self._width = width
+        self._in_flight: set[Exchange] = set()
+        self._recent: deque[Exchange] = deque(maxlen=_DIRECT_MAX)
+        self._queues: dict[_Kind, dict[Attempt, None]] = {}
+        self._singles_until = 0.0
+        self._refill_at = 0.0
+
+    def submit(self, attempt: Attempt) -> None:
+        """Send an attempt now, or with the others of this turn, or when the lane has room."""
+        runtime = self.cluster.runtime
+        may_wait = attempt.is_single and attempt.may_wait
+        is_ready = runtime.is_direct and self._node.address and not attempt.needs_token
+        if is_ready and (may_wait or self._is_quiet()):
+            self._send([attempt])
+            return
+        queue = self._queues.setdefault(_Kind(attempt.is_single, may_wait, attempt.needs_token), {})
+        attempt.cancel = partial(queue.pop, attempt, None)
+        queue[attempt] = None
+        runtime.call_soon(self._flush)
+
+    def take_queued(self) -> list[Attempt]:
+        """Remove and return the attempts that have not been sent."""
+        queues, self._queues = self._queues, {}
+        return [attempt for queue in queues.values() for attempt in queue]
+
+    def refuse_batches(self) -> None:
+        """Send single requests for a while."""
+        self._singles_until = now() + _SINGLES_FOR
+
+    def finish(self, exchange: Exchange) -> None:
+        """Free the place of a request."""
+        self._in_flight.discard(exchange)
+        if self._queues:
+            self.cluster.runtime.call_soon(self._flush)
+
+    def _is_quiet(self) -> bool:
+        if self._queues or len(self._in_flight) >= self._width:
+            return False
+        overlapping = 0
+        for exchange in self._recent:
+            if exchange.wanted and now() - exchange.sent < _OVERLAP_MAX:
+                overlapping += exchange.wanted
+        return overlapping < _DIRECT_MAX
+
+    def _flush(self) -> None:
+        if not self._node.address:
+            self._node.resolver.refresh()
+            return
+        # The queues take turns, so that none starves.
+        while kind := next(filter(self._admit, self._queues), None):
+            queue = self._queues[kind] = self._queues.pop(kind)
+            is_single = kind.is_single or now() < self._singles_until
+            attempts = [next(iter(queue))] if is_single else wire.fill_batch(queue)
+            for attempt in attempts:
+                del queue[attempt]
+            self._send(attempts)
+        self._queues = {kind: queue for kind, queue in self._queues.items() if queue}
+
+    def _admit(self, kind: _Kind) -> bool:
+        """Return `True` if a queue may send a request now, and take its token."""
+        if not self._queues[kind] or (len(self._in_flight) >= self._width and not kind.may_wait):
+            return False
+        if not kind.needs_token or self.cluster.budget.take():
+            return True
+        if now() >= self._refill_at:
+            self._refill_at = self.cluster.budget.refilled()
+            self.cluster.runtime.timers.call_at(self._refill_at, self._flush)
+        return False
+
+    def _send(self, attempts: list[Attempt]) -> None:
+        exchange = Exchange(self, attempts)
+        self._recent.append(exchange)
+        if not exchange.may_wait:
+            self._in_flight.add(exchange)
+        exchange.start()

@@ -1,0 +1,49 @@
+"""The idle connections of one lane."""
+
+from evermind._http.cluster import Cluster
+from evermind._http.node import Node
+from evermind._runtime.connection import Connection, Target
+from evermind._time import now
+
+# Less than the idle timeouts of the server (75 s) and of common load balancers (60 s).
+_IDLE_MAX = 30.0
+# A connection that was used this recently is not worth a system call to check it.
+_TRUSTED_FOR = 0.05
+
+
+class Pool:
+    """Keeps up to `size` connections, and reuses the newest."""
+
+    def __init__(self, cluster: Cluster, node: Node, size: int) -> None:
+        self._cluster = cluster
+        self._node = node
+        self._size = size
+        self._idle: list[tuple[Connection, float]] = []
+
+    def take(self) -> Connection:
+        """Return an idle connection, or a new one."""
+        while self._idle:
+            connection, since = self._idle.pop()
+            age = now() - since
+            is_stale = connection.is_closed if age < _TRUSTED_FOR else connection.is_stale()
+            if age < _IDLE_MAX and not is_stale:
+                return connection
+            connection.close()
+        node, tls = self._node, self._cluster.config.tls
+        assert node.address
+        context = tls.get() if tls and node.url.scheme == "https" else None
+        return self._cluster.runtime.connect(
+            Target(*node.address, context, node.url.hostname or "")
+        )
+
+    def put(self, connection: Connection) -> None:
+        """Keep a connection whose request has ended."""
+        if connection.is_closed or len(self._idle) >= self._size or self._node.is_removed:
+            connection.close()
+        else:
+            self._idle.append((connection, now()))
+
+    def clear(self) -> None:
+        """Close the idle connections."""
+        while self._idle:
+            self._idle.pop()[0].close()

@@ -1,0 +1,95 @@
+"""The choice of a node."""
+
+from collections.abc import Collection
+from functools import partial
+from urllib.parse import SplitResult
+
+from evermind._http.attempt import Attempt
+from evermind._http.backoff import jitter
+from evermind._http.cluster import Cluster
+from evermind._http.lane import Lane
+from evermind._http.node import Node
+from evermind._http.request import LANE_WIDTHS
+from evermind._runtime.connection import NotSent
+from evermind._runtime.resolver import Address, Resolver
+
+
+class Router:
+    """Keeps the nodes in the order of preference, with slow nodes last."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.nodes: list[Node] = []
+        self._cluster = cluster
+        self._lanes: dict[Node, dict[str, Lane]] = {}
+        urls = list(dict.fromkeys(cluster.config.urls))
+        # Clients with the same list must not all use its first node.
+        first = int(jitter() * len(urls))
+        for url in urls[first:] + urls[:first]:
+            port = url.port or (443 if url.scheme == "https" else 80)
+            done = partial(self._resolved, url)
+            resolver = Resolver(cluster.runtime, url.hostname or "", port, done)
+            self._add(Node(url, resolver, resolver.literal))
+
+    def choose(self, avoid: Collection[Node]) -> Node:
+        """Return the best node, if possible outside `avoid`."""
+        for node in self.nodes:
+            if node not in avoid:
+                return node
+        return self.nodes[0]
+
+    def send(self, attempt: Attempt) -> None:
+        """Send an attempt to its node, or queue it."""
+        self._lanes[attempt.node][attempt.request.lane].submit(attempt)
+
+    def prefer(self, node: Node) -> None:
+        """Make later calls use a node that has answered."""
+        node.is_slow = False
+        first = self.nodes[0]
+        if node is not first:
+            self.nodes = sorted(self.nodes, key=lambda each: each is not node)
+            self._cluster.runtime.call_soon(partial(self._move_queued, first))
+
+    def demote(self, node: Node) -> None:
+        """Mark a node as slow for all calls."""
+        node.is_slow = True
+        self.nodes = sorted(self.nodes, key=lambda each: each is node)
+        self._cluster.runtime.call_soon(node.resolver.refresh)
+        self._cluster.runtime.call_soon(partial(self._move_queued, node))
+
+    def _add(self, node: Node) -> None:
+        self._lanes[node] = {
+            name: Lane(self._cluster, node, width, partial(self.demote, node))
+            for name, width in LANE_WIDTHS.items()
+        }
+        self.nodes = sorted([*self.nodes, node], key=lambda each: each.is_slow)
+
+    def _take_queued(self, node: Node) -> list[Attempt]:
+        return [each for lane in self._lanes.get(node, {}).values() for each in lane.take_queued()]
+
+    def _move_queued(self, node: Node) -> None:
+        for attempt in self._take_queued(node):
+            attempt.node = self.choose(attempt.avoid)
+            self.send(attempt)
+
+    def _resolved(self, url: SplitResult, result: list[Address] | Exception) -> None:
+        nodes = [node for node in self.nodes if node.url == url]
+        first = nodes[0]
+        if isinstance(result, Exception):
+            # Known addresses stay in use while DNS is down.
+            if not first.address:
+                self.nodes = sorted(self.nodes, key=lambda each: each is first)
+                for attempt in self._take_queued(first):
+                    attempt.receive(NotSent(f"cannot resolve {url.hostname}: {result}"))
+            return
+        first.address = first.address or result[0]
+        for address in result:
+            if all(node.address != address for node in nodes):
+                self._add(Node(url, first.resolver, address))
+        for node in nodes:
+            node.is_removed = node.address not in result
+        self.nodes = [node for node in self.nodes if not node.is_removed]
+        for node in nodes:
+            self._move_queued(node)
+            if node.is_removed:
+                for lane in self._lanes.pop(node).values():
+                    lane.pool.clear()

@@ -1,0 +1,67 @@
+"""The formats of requests and batches."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from evermind._http.attempt import Attempt, parse
+from evermind._http.request import BATCH_OPERATIONS
+from evermind._runtime.parser import Response
+
+# The server's limits for one batch.
+_OPERATIONS_MAX = 256
+_BYTES_MAX = 65_536
+# The bytes that an operation needs besides its body and its number.
+_FRAMING = 100
+
+
+def fill_batch(queue: Iterable[Attempt]) -> list[Attempt]:
+    """Return as many of the first attempts as fit into a batch, and at least one."""
+    attempts: list[Attempt] = []
+    size = 0
+    for attempt in queue:
+        size += len(attempt.body) + len(attempt.operation) + _FRAMING
+        if len(attempts) == _OPERATIONS_MAX or (attempts and size > _BYTES_MAX):
+            break
+        attempts.append(attempt)
+    return attempts
+
+
+def encode(attempts: list[Attempt], headers: str) -> bytes:
+    """Return an HTTP request. All its parts are validated or escaped ASCII."""
+    first = attempts[0]
+    request, url = first.request, first.node.url
+    if len(attempts) > 1:
+        path, body = "/v1/batch", f"[{','.join(map(_operation, attempts))}]"
+    else:
+        path, body = request.path, first.body
+        if first.client:
+            headers += f"Evermind-Client: {first.client}\r\n"
+            headers += f"Evermind-Operation: {first.operation}\r\n"
+    if request.traceparent:
+        headers += f"traceparent: {request.traceparent}\r\n"
+    if body:
+        headers += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+    head = f"{request.method} {url.path}{path} HTTP/1.1\r\nHost: {url.netloc}\r\n{headers}"
+    return f"{head}\r\n{body}".encode()
+
+
+def split_batch(response: Response, count: int) -> list[dict[str, Any]] | None:
+    """Return the results of a batch, or `None` unless there is one for each operation."""
+    results = parse(response.body) if response.status == 200 else None
+    if not isinstance(results, list) or len(results) != count:
+        return None
+    is_valid = all(type(each) is dict and type(each.get("status")) is int for each in results)
+    return results if is_valid else None
+
+
+def refuses_batch(response: Response) -> bool:
+    """Return `True` if single requests may succeed after this response without results."""
+    if response.status == 401:
+        body = parse(response.body)
+        return not (isinstance(body, dict) and "code" in body)
+    return response.status < 500 and response.status != 421
+
+
+def _operation(attempt: Attempt) -> str:
+    number = attempt.client and f',"client":"{attempt.client}","operation":"{attempt.operation}"'
+    return f'{{"op":"{BATCH_OPERATIONS[attempt.request.path]}","body":{attempt.body}{number}}}'

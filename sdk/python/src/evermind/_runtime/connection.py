@@ -1,0 +1,90 @@
+"""One HTTP/1.1 connection, apart from its socket."""
+
+import ssl
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeAlias
+
+from evermind._runtime.parser import Response, ResponseParser
+
+Done: TypeAlias = Callable[[Response | Exception], None]
+
+
+class Target(NamedTuple):
+    """The address of a connection, and the name that its certificate must have."""
+
+    family: int
+    address: Any
+    tls: ssl.SSLContext | None
+    hostname: str
+
+
+class NotSent(ConnectionError):
+    """No connection could be opened, so the request had no effect."""
+
+
+class Connection(ABC):
+    """Sends one request at a time. It is a member of `registry` until it is closed."""
+
+    is_established = False
+    is_closed = False
+    _done: Done | None = None
+
+    def __init__(self, target: Target, registry: set["Connection"]) -> None:
+        self.target = target
+        self._parser = ResponseParser()
+        self._registry = registry
+        registry.add(self)
+
+    @abstractmethod
+    def _write(self, data: bytes) -> None:
+        """Send data, after connecting if necessary."""
+
+    @abstractmethod
+    def _abort(self) -> None:
+        """Close the socket at once."""
+
+    def is_stale(self) -> bool:
+        """Return `True` if the peer has closed the idle connection."""
+        return self.is_closed
+
+    def send(self, request: bytes, done: Done) -> None:
+        """Send a request. `done` gets its outcome, unless the connection is closed first."""
+        self._done = done
+        try:
+            self._write(request)
+        except OSError as error:
+            self._fail(error)
+
+    def close(self) -> None:
+        """Close the connection, without reporting to its request."""
+        self._done = None
+        if not self.is_closed:
+            self.is_closed = True
+            self._registry.discard(self)
+            self._abort()
+
+    def _receive(self, data: bytes) -> None:
+        done = self._done
+        if not done:
+            self.close()
+            return
+        try:
+            response = self._parser.feed(data)
+        except ConnectionError as error:
+            self._fail(error)
+            return
+        if response:
+            self._done = None
+            if not self._parser.keeps_alive:
+                self.close()
+            done(response)
+
+    def _fail(self, error: Exception) -> None:
+        done = self._done
+        self.close()
+        if not self.is_established:
+            cause, error = error, NotSent(str(error) or type(error).__name__)
+            error.__cause__ = cause
+        if done:
+            done(error)

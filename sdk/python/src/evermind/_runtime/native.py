@@ -1,0 +1,93 @@
+"""Threads and sockets of the operating system, also under gevent and eventlet.
+
+A greenlet cannot renew leases, because any busy greenlet would stop it.
+"""
+
+import _socket
+import contextlib
+import importlib
+import select
+import socket
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+
+def green_library() -> str | None:
+    """Return the name of the library that has patched the standard library, if any."""
+    if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_anything_patched():
+        return "gevent"
+    if (patcher := sys.modules.get("eventlet.patcher")) and patcher.already_patched:
+        return "eventlet"
+    return None
+
+
+def original(module: str, name: str) -> Any:
+    """Return an attribute of the standard library as it was before patching."""
+    match green_library():
+        case "gevent":
+            return sys.modules["gevent.monkey"].get_original(module, name)
+        case "eventlet":
+            return getattr(sys.modules["eventlet.patcher"].original(module), name)
+    return getattr(importlib.import_module(module), name)
+
+
+def start_thread(name: str, target: Callable[[], object]) -> threading.Thread | None:
+    """Run `target` on a daemon thread. Return the thread, unless `threading` is patched."""
+    if green_library():
+        original("_thread", "start_new_thread")(target, ())
+        return None
+    thread = threading.Thread(target=target, name=name, daemon=True)
+    thread.start()
+    return thread
+
+
+class Poller:
+    """Waits for sockets. Unlike epoll, it has no state in the kernel that a fork would share."""
+
+    def __init__(self) -> None:
+        self._poll = None if sys.platform == "win32" else original("select", "poll")
+        self._select = original("select", "select")
+
+    def wait(self, descriptors: dict[int, bool], timeout: float | None) -> list[int]:
+        """Return the ready descriptors. A value of `True` waits for writing instead of reading."""
+        if self._poll:
+            poll = self._poll()
+            for descriptor, is_writing in descriptors.items():
+                poll.register(descriptor, select.POLLOUT if is_writing else select.POLLIN)
+            return [descriptor for descriptor, _ in poll.poll(timeout and timeout * 1000)]
+        writers = {descriptor for descriptor, is_writing in descriptors.items() if is_writing}
+        try:
+            ready = self._select(descriptors.keys() - writers, writers, writers, timeout)
+        except OSError:
+            # Another thread has closed one of them.
+            return list(descriptors)
+        return [descriptor for each in ready for descriptor in each]
+
+
+class WakeupSocket:
+    """A descriptor that any thread can make readable."""
+
+    def __init__(self) -> None:
+        pair = [_socket.socket(fileno=each.detach()) for each in socket.socketpair()]
+        for each in pair:
+            each.setblocking(False)
+        self._reader, self._writer = pair
+        self.descriptor = self._reader.fileno()
+
+    def set(self) -> None:
+        """Make the descriptor readable."""
+        with contextlib.suppress(OSError):
+            self._writer.send(b"\0")
+
+    def clear(self) -> None:
+        """Undo `set`."""
+        with contextlib.suppress(BlockingIOError):
+            self._reader.recv(4096)
+
+    def __del__(self) -> None:
+        # Closing them earlier could make `set` in another thread write to a reused descriptor.
+        if hasattr(self, "descriptor"):
+            self._writer.close()
+            self._reader.close()

@@ -1,0 +1,118 @@
+"""The interface through which the core reaches the network, and the order of its steps."""
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from evermind._errors import EvermindError, Unavailable, closed
+from evermind._runtime.connection import Connection, Target
+from evermind._runtime.task import Cancelled, Steps, Task
+from evermind._runtime.timers import Timers
+
+
+class Runtime(ABC):
+    """Runs the core one step at a time. Other threads may only call `post`."""
+
+    is_stopped = False
+    failure: BaseException | None = None
+    """The unexpected exception that has stopped the runtime."""
+    is_direct = False
+    """True while a caller runs its own task, whose request need not wait for a batch."""
+    traceparent: str | None = None
+    """The trace context of the running task."""
+
+    def __init__(self) -> None:
+        self.pid = os.getpid()
+        self.timers = Timers()
+        self.connections: set[Connection] = set()
+        self.tasks: set[Task[Any]] = set()
+        self.on_stop: Callable[[EvermindError], object] = lambda _: None
+        self._ready: dict[Task[Any], None] = {}
+        self._soon: dict[Callable[[], object], None] = {}
+
+    @abstractmethod
+    def connect(self, target: Target) -> Connection:
+        """Create a connection, which opens with its first request."""
+
+    @abstractmethod
+    def post(self, function: Callable[[], object]) -> None:
+        """Run a function of the core soon. Does not block."""
+
+    @abstractmethod
+    def call_back(self, function: Callable[[], object], is_optional: bool = True) -> None:
+        """Run code of the application soon, outside the core. A backlog may drop optional calls."""
+
+    def spawn(self, steps: Steps[None]) -> None:
+        """Run a coroutine in the background. An exception in it stops the runtime."""
+        task = Task(steps)
+        task.on_done = lambda: self.is_stopped or task.outcome()
+        self._start(task)
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        """Call `function` once, after the tasks that are ready."""
+        self._soon[function] = None
+
+    def stop(self) -> None:
+        """Stop at the end of this turn."""
+        self.is_stopped = True
+
+    def refusal(self) -> EvermindError:
+        """Create the error of a call that the runtime cannot finish."""
+        if not self.failure:
+            return closed()
+        error = Unavailable(f"the client has failed: {self.failure!r}", "client_failed")
+        error.__cause__ = self.failure
+        return error
+
+    def _start(self, task: Task[Any]) -> None:
+        self.tasks.add(task)
+        self._ready[task] = None
+
+    def _cancel(self, task: Task[Any]) -> None:
+        self._step(task, Cancelled())
+
+    def _turn(self) -> None:
+        """Run everything that is due."""
+        self.timers.fire()
+        while self._ready or self._soon:
+            for task in list(self._ready):
+                self._step(task)
+            soon, self._soon = self._soon, {}
+            for function in soon:
+                function()
+
+    def _step(self, task: Task[Any], error: BaseException | None = None) -> None:
+        self._ready.pop(task, None)
+        if task.is_done:
+            return
+        if task.timer:
+            task.timer.cancel()
+        self.traceparent = task.traceparent
+        try:
+            waiter, time = task.steps.throw(error) if error else task.steps.send(None)
+        except StopIteration as stop:
+            task.result = stop.value
+        except BaseException as failure:
+            task.error = self.refusal() if isinstance(failure, Cancelled) else failure
+        else:
+            waiter.resume = partial(self._ready.setdefault, task)
+            task.timer = self.timers.call_at(time, waiter.resume)
+            return
+        self.tasks.discard(task)
+        task.is_done = True
+        on_done, task.on_done = task.on_done, None
+        if on_done:
+            on_done()
+
+    def _shut_down(self) -> None:
+        """Report all locks as lost, fail all calls, and close the connections."""
+        self.is_stopped = True
+        try:
+            self.on_stop(self.refusal())
+        finally:
+            while self.tasks:
+                self._cancel(self.tasks.pop())
+            for connection in list(self.connections):
+                connection.close()

@@ -1,0 +1,41 @@
+"""Settings whose files may change while the client runs."""
+
+import contextlib
+import os
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
+
+from evermind._time import now
+
+T = TypeVar("T")
+
+_CHECK_EVERY = 1.0
+
+
+class FileSetting(Generic[T]):
+    """The result of `load(path)`. Once it has a value, a missing or malformed file is ignored."""
+
+    def __init__(self, load: Callable[[Any], T], path: str | os.PathLike[str] | None) -> None:
+        self._load = load
+        self._path = os.path.abspath(path) if path else None
+        self._checked = now()
+        self._version = self._stat()
+        self._value = load(self._path)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return FileSetting, (self._load, self._path)
+
+    def get(self, refresh: bool = False) -> T:
+        """Return the value. Check the file at most once a second, or now with `refresh`."""
+        if self._path and (refresh or now() - self._checked >= _CHECK_EVERY):
+            self._checked = now()
+            with contextlib.suppress(OSError, ValueError):
+                if (version := self._stat()) != self._version:
+                    self._value, self._version = self._load(self._path), version
+        return self._value
+
+    def _stat(self) -> tuple[int, ...]:
+        if not self._path:
+            return ()
+        stat = os.stat(self._path)
+        return stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns

@@ -1,0 +1,89 @@
+"""A connection on an event loop."""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from functools import partial
+from typing import cast
+
+from evermind._runtime import forks
+from evermind._runtime.connection import Connection, Target
+
+# A plain `asyncio.Protocol` allocates 256 KiB for each read.
+_READ_MAX = 16_384
+
+
+class LoopConnection(Connection, asyncio.BufferedProtocol):
+    """Passes the events of an asyncio transport to the core, through `run`."""
+
+    _transport: asyncio.Transport | None = None
+    _opening: "asyncio.Task[None] | None" = None
+
+    def __init__(
+        self,
+        target: Target,
+        registry: set[Connection],
+        run: Callable[[Callable[[], object]], None],
+        openings: "set[asyncio.Task[None]]",
+    ) -> None:
+        super().__init__(target, registry)
+        self._buffer = memoryview(bytearray(_READ_MAX))
+        self._run = run
+        self._openings = openings
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        if self.is_closed:
+            self._transport.abort()
+        else:
+            self.is_established = True
+            self._transport.write(self._first_request)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._run(partial(self._receive, bytes(self._buffer[:nbytes])))
+
+    def eof_received(self) -> None:
+        self.buffer_updated(0)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._run(partial(self._fail, exc or ConnectionError("the connection was closed")))
+
+    def _write(self, data: bytes) -> None:
+        if not self._transport:
+            self._first_request = data
+            self._opening = asyncio.create_task(self._open(), name="evermind")
+            self._opening.add_done_callback(self._opened)
+            self._openings.add(self._opening)
+        elif self._transport.is_closing():
+            raise ConnectionError("the connection was closed")
+        else:
+            self._transport.write(data)
+
+    def _abort(self) -> None:
+        if self._transport:
+            self._transport.abort()
+        elif self._opening:
+            self._opening.cancel()
+
+    async def _open(self) -> None:
+        loop, target = asyncio.get_running_loop(), self.target
+        sock = socket.socket(target.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        try:
+            forks.track(sock)
+            sock.setblocking(False)
+            await loop.sock_connect(sock, target.address)
+        except BaseException:
+            sock.close()
+            raise
+        name = target.hostname if target.tls else None
+        await loop.create_connection(lambda: self, sock=sock, ssl=target.tls, server_hostname=name)
+
+    def _opened(self, task: "asyncio.Task[None]") -> None:
+        self._openings.discard(task)
+        if task.cancelled():
+            self.connection_lost(None)
+        elif isinstance(error := task.exception(), Exception):
+            self.connection_lost(error)

@@ -1,0 +1,149 @@
+"""The core on the application's event loop."""
+
+import asyncio
+import contextlib
+import contextvars
+import math
+import os
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from evermind._runtime.connection import Connection, Target
+from evermind._runtime.runtime import Runtime
+from evermind._runtime.task import Steps, Task
+from evermind._telemetry import guarded
+from evermind._time import now
+from evermind.aio._connection import LoopConnection
+
+T = TypeVar("T")
+
+# A caller on another loop checks this often that the client's loop still runs.
+_CHECK_EVERY = 0.2
+
+
+class LoopRuntime(Runtime):
+    """Runs the core in callbacks of the loop, so cancelling all tasks interrupts no release."""
+
+    _alarm: asyncio.TimerHandle | None = None
+    _alarm_at = math.inf
+    _is_scheduled = False
+    _last_caller: object = None
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.loop = asyncio.get_running_loop()
+        self.on_loop_end: Callable[[], object] = self.stop
+        self._context = contextvars.Context()
+        self._openings: set[asyncio.Task[None]] = set()
+        self._ended = asyncio.Event()
+        # An eager task starts at once, and needs the fields above.
+        self._supervisor = self.loop.create_task(self._supervise(), name="evermind")
+        # A program that abandons its loop gets no message about a task that it did not start.
+        self._supervisor._log_destroy_pending = False  # type: ignore[attr-defined]
+
+    async def call(self, steps: Steps[T], traceparent: str | None = None) -> T:
+        """Run a coroutine of the core. Cancelling the caller cancels it."""
+        if self.is_stopped or self.pid != os.getpid() or not self.loop.is_running():
+            steps.close()
+            raise self.refusal()
+        if self.loop is not asyncio.get_running_loop():
+            return await self._call_from_other_loop(steps, traceparent)
+        task, done = Task(steps, traceparent), self.loop.create_future()
+        task.on_done = partial(_resolve, done)
+        caller, previous = asyncio.current_task(), self._last_caller
+        self._last_caller = caller
+        self._start(task)
+        if caller is previous and len(self.tasks) == 1:
+            self.run(partial(self._step_directly, task))
+        elif not self._is_scheduled:
+            # The calls of one iteration of the loop share a turn, and thereby a batch.
+            self._is_scheduled = True
+            self.loop.call_soon(self.run, self._unschedule, context=self._context)
+        try:
+            await done
+        except asyncio.CancelledError:
+            self.run(partial(self._cancel, task))
+            raise
+        return task.outcome()
+
+    def connect(self, target: Target) -> Connection:
+        return LoopConnection(target, self.connections, self.run, self._openings)
+
+    def post(self, function: Callable[[], object]) -> None:
+        # The loop may be closed at any moment.
+        with contextlib.suppress(RuntimeError):
+            self.loop.call_soon_threadsafe(self.run, function, context=self._context)
+
+    def call_back(self, function: Callable[[], object], is_optional: bool = True) -> None:
+        self.loop.call_soon(guarded, function, context=self._context)
+
+    def run(self, function: Callable[[], object]) -> None:
+        """Run a function of the core now, on the loop's thread."""
+        if self.is_stopped or self.pid != os.getpid():
+            return
+        try:
+            function()
+            self._turn()
+        except BaseException as error:
+            self.failure, self.is_stopped = error, True
+            if not isinstance(error, Exception):
+                raise
+        finally:
+            if self.is_stopped:
+                self._ended.set()
+                self._shut_down()
+            elif self.timers.due < self._alarm_at:
+                self._set_alarm()
+
+    async def join(self) -> None:
+        """Wait until the runtime has stopped."""
+        await asyncio.wait([self._supervisor])
+
+    async def _call_from_other_loop(self, steps: Steps[T], traceparent: str | None) -> T:
+        call = asyncio.run_coroutine_threadsafe(self.call(steps, traceparent), self.loop)
+        future = asyncio.wrap_future(call)
+        while not call.done():
+            if not self.loop.is_running():
+                raise self.refusal()
+            await asyncio.wait([future], timeout=_CHECK_EVERY)
+        if call.cancelled():
+            raise self.refusal()
+        return await future
+
+    def _step_directly(self, task: Task[T]) -> None:
+        """Save the only user of the client an iteration of the loop."""
+        self.is_direct = True
+        self._step(task)
+        self.is_direct = False
+
+    def _unschedule(self) -> None:
+        self._is_scheduled = False
+
+    def _set_alarm(self) -> None:
+        if self._alarm:
+            self._alarm.cancel()
+        self._alarm_at = self.timers.due
+        delay = self._alarm_at - now()
+        self._alarm = self.loop.call_later(delay, self.run, self._ring, context=self._context)
+
+    def _ring(self) -> None:
+        self._alarm_at = math.inf
+
+    async def _supervise(self) -> None:
+        try:
+            await self._ended.wait()
+        except asyncio.CancelledError:
+            if self.pid != os.getpid():
+                raise
+            # `asyncio.run` is ending, and waits for this task.
+            self.run(self.on_loop_end)
+            await self._ended.wait()
+        await asyncio.gather(*self._openings, return_exceptions=True)
+        # Transports close their sockets in the next iteration of the loop.
+        await asyncio.sleep(0)
+
+
+def _resolve(future: "asyncio.Future[None]") -> None:
+    if not future.done():
+        future.set_result(None)
