@@ -39,7 +39,7 @@ def test_a_loss_that_the_block_causes_cancels_nothing_after_it(client: aio.Clien
         session = await client.session(600)
         with pytest.raises(evermind.LockLost):
             async with session.lock("k"):
-                session._kept.discard()
+                session._runtime.run(session._kept.discard)
         await asyncio.sleep(0.01)
 
     asyncio.run(main())
@@ -49,7 +49,7 @@ def test_a_cancelled_block_stays_cancelled_and_releases(
     client: aio.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Without an idle connection, the release is still unsent when it is cancelled.
-    monkeypatch.setattr("evermind._http.endpoint._IDLE_COUNT_MAX", 0)
+    monkeypatch.setattr("evermind._http.pool._IDLE_MAX", 0)
 
     async def main() -> None:
         started = asyncio.Event()
@@ -123,13 +123,16 @@ if sys.version_info >= (3, 12):
         eventually(lambda: evermind_client.get("k") is None)
 
 
-def test_another_loop_can_close_but_not_release(client: aio.Client) -> None:
+def test_another_loop_can_release_and_close(client: aio.Client) -> None:
     async def main() -> None:
         session, lock = await client.session(600), client.lock("k", lease=600)
         await lock.acquire()
-        for call in (lock.held.release, session.aclose):
-            with pytest.raises(RuntimeError, match="another event loop: create"):
-                await asyncio.to_thread(asyncio.run, call())
+        other = client.lock("other", lease=600)
+        await other.acquire()
+        for call in (other.held.release, session.aclose):
+            await asyncio.to_thread(asyncio.run, call())
+        assert session.lost.is_set()
+        assert not await asyncio.to_thread(asyncio.run, other.locked())
         assert lock.held.remaining()
         await asyncio.to_thread(asyncio.run, client.aclose())
         await asyncio.wait_for(lock.held.lost.wait(), PATIENCE)

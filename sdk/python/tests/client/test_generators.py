@@ -53,7 +53,7 @@ def test_a_generator_is_collected_on_the_private_thread(evermind_client: evermin
     gc.disable()
     try:
         del cycle, generator
-        held._runner._post(gc.collect)
+        held._runtime.post(gc.collect)
         eventually(lambda: not held.remaining())
     finally:
         gc.enable()

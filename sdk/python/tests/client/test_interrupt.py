@@ -1,10 +1,14 @@
 """Ctrl-C at each stage of a blocking call."""
 
+import gc
+import itertools
 import math
 import signal
+import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -44,32 +48,55 @@ def test_a_wait_leaves_the_queue(evermind_client: Client) -> None:
     assert client.get("k") is None
 
 
-def test_a_grant_that_the_caller_misses_is_released(
-    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    granted, interrupted, hold = threading.Event(), threading.Event(), Lock._hold
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_an_interrupt_at_any_call_leaks_no_lock(evermind_client: Client) -> None:
+    client, countdown, end = evermind_client, 0, time.monotonic() + PATIENCE
+    bystander = client.lock("bystander", lease=600)
+    bystander.acquire()
 
-    async def slow_hold(*args: Any) -> object:
-        held = await hold(*args)
-        granted.set()
-        interrupted.wait(PATIENCE)
-        return held
+    def interrupt(frame: Any, event: str, _: object) -> None:
+        nonlocal countdown
+        # No code can handle an exception before the first line of `__exit__`.
+        if event == "call" and frame.f_code is not Lock.__exit__.__code__:
+            countdown -= 1
+            if not countdown:
+                raise KeyboardInterrupt
 
-    monkeypatch.setattr(Lock, "_hold", slow_hold)
-    with ctrl_c_when(granted.is_set):
-        evermind_client.lock("k", lease=600).acquire()
-    interrupted.set()
-    eventually(lambda: evermind_client.get("k") is None)
+    # A finalizer would swallow the exception.
+    gc.disable()
+    try:
+        for calls in itertools.count(1):
+            lock, countdown = client.lock(f"k{calls}", lease=600), calls
+            eventually(lambda: not client._engine.started()[0]._is_working)
+            with suppress(KeyboardInterrupt):
+                sys.setprofile(interrupt)
+                with lock:
+                    pass
+                sys.setprofile(None)
+            while client.get(f"k{calls}"):
+                assert time.monotonic() < end, f"call {calls} has leaked the lock"
+            # A cycle that the background thread has taken over has fewer calls.
+            if countdown > 20 and calls > 150:
+                break
+    finally:
+        sys.setprofile(None)
+        gc.enable()
+    assert bystander.owned()
+    eventually(lambda: len(client._engine.started()[1].kept) == 1)
 
 
 def test_a_release_that_has_not_begun_is_sent(evermind_client: Client) -> None:
     lock = evermind_client.lock("k", lease=600)
     lock.acquire()
-    runner, paused, interrupted = lock.held._runner, threading.Event(), threading.Event()
-    runner._post(paused.set)
-    runner._post(interrupted.wait, PATIENCE)
+    runtime, paused, interrupted = lock.held._runtime, threading.Event(), threading.Event()
+
+    def pause() -> None:
+        paused.set()
+        interrupted.wait(PATIENCE)
+
+    runtime.post(pause)
     paused.wait()
-    with ctrl_c_when(lambda: runner._inbox):
+    with ctrl_c_when(lambda: runtime._inbox):
         lock.release()
     interrupted.set()
     eventually(lambda: evermind_client.get("k") is None)

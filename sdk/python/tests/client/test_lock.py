@@ -2,7 +2,6 @@ import gc
 import math
 import threading
 import time
-import weakref
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
@@ -11,8 +10,9 @@ import pytest
 
 import evermind
 from evermind import Client
-from evermind._core import acquire, core, renewal
-from evermind._http import call
+from evermind._core import acquire, renewal
+from evermind._http import schedule
+from evermind._runtime import timers
 from evermind.testing import DevCluster
 
 from .support import PATIENCE, eventually, waiting
@@ -95,7 +95,7 @@ def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_clie
     )
     lock.acquire()
     held = lock.held
-    with Client(endpoints, api_key=api_key) as operator:
+    with Client(endpoints, api_key=api_key, prefix=evermind_client._prefix) as operator:
         operator.force_release(held.key, held.fencing_token, reason="stuck")
     assert held.lost.wait(PATIENCE)
     assert "stuck" in str(seen.result(PATIENCE))
@@ -109,8 +109,8 @@ def test_a_lock_is_lost_when_the_machine_wakes_up(
     lock = evermind_client.lock("k", lease=3600)
     lock.acquire()
     clock = evermind._time.now
-    # Unlike the clock for deadlines, the event loop's clock does not count sleep.
-    for module in (core, renewal):
+    # Unlike the clock for deadlines, the timeout of `poll` does not count sleep.
+    for module in (timers, renewal):
         monkeypatch.setattr(module, "now", lambda: clock() + 7200)
     assert lock.held.lost.wait(PATIENCE)
 
@@ -126,8 +126,8 @@ def test_a_wait_beyond_one_window_keeps_its_position(
     evermind_client: Client, pool: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Each successor of a request now renews the wait.
-    monkeypatch.setattr(call, "_RENEW_BEFORE", acquire._WINDOW_MAX)
-    monkeypatch.setattr(call, "_OVERLAP_AFTER_ALONE", 0.4)
+    monkeypatch.setattr(schedule, "_RENEW_BEFORE", acquire._WINDOW_MAX)
+    monkeypatch.setattr(schedule, "_OVERLAP_AFTER_ALONE", 0.4)
     client = evermind_client
     lease = client.acquire("k", lease=600)
     first = pool.submit(client.acquire, "k", lease=600, wait=math.inf, fifo=True)
@@ -197,19 +197,18 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(evermind_cluster: DevCl
     eventually(lambda: (gc.collect(), set(threading.enumerate()) <= before)[1])
     lock = evermind_cluster.client().lock("forgotten", lease=600)
     lock.acquire()
-    engine = weakref.ref(lock._engine)
+    runtime, core = lock._engine.started()
     del lock
     gc.collect()
-    survivor = engine()
-    assert survivor
-    survivor.stop()
-    survivor.join()
+    runtime.call(core.transport.pause(0.01))
+    assert core.kept
+    runtime.post(core.close)
+    runtime.join(PATIENCE)
 
 
 def test_a_failing_callback_is_logged(
     evermind_client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    # The private thread joins a callback's thread, and would wait for `threading.excepthook`.
     with evermind_client.session(600) as session:
         session.lock("k", on_lost=lambda _: 1 / 0).acquire()
     eventually(lambda: "ZeroDivisionError" in caplog.text)

@@ -1,21 +1,19 @@
 import asyncio
-import contextlib
+import shutil
 import socket
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 import evermind
 import evermind.aio
-from evermind._http.attempt import Attempt
-from evermind._http.connection import Cancel, Response
-from evermind._http.endpoint import Endpoint
-from evermind._http.request import Request
+from evermind._runtime.parser import ResponseParser
 from evermind.testing import DevCluster
 
-from .support import eventually, run_code
+from .support import run_code
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +60,7 @@ def test_a_hanging_lookup_delays_neither_failover_nor_exit(evermind_cluster: Dev
         asked = threading.Event()
         socket.getaddrinfo = lambda *_, **__: (asked.set(), threading.Event().wait())
         client = evermind.Client(["http://hangs.example", os.environ["EVERMIND_BASE_URL"]])
-        client._engine.started()[1].transport._cluster.turn = 0
+        client._engine.started()[1].transport._router.nodes.sort(key=lambda n: bool(n.address))
         print(client.get("free"), asked.is_set())
     """
     assert run_code(evermind_cluster, code) == "None True\n"
@@ -97,47 +95,59 @@ def test_a_broken_response_is_an_error(response: bytes, message: str) -> None:
     assert "evl_secret" not in str(caught.value)
 
 
-@pytest.mark.parametrize("path", ["/lock/acquire", "/lock/release"])
-def test_a_404_of_a_proxy_leaks_no_lock_of_a_session(
-    evermind_client: evermind.Client, monkeypatch: pytest.MonkeyPatch, path: str
+def test_every_address_of_a_name_is_used_and_looked_up_again(
+    secure: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    send, refusals = Endpoint.send, [path, "/lock/release"]
+    answers = [["127.0.0.2"], ["127.0.0.3", "127.0.0.1"]]
 
-    def proxy(self: Endpoint, method: str, target: str, *rest: Any) -> Cancel:
-        if refusals[:1] != [target]:
-            return send(self, method, target, *rest)
-        headers, body, done, fresh = rest
-        del refusals[0]
-        # An acquire takes effect, as if an earlier attempt had arrived. A release does not.
-        target = target.replace("release", "missing")
-        page = Response(404, {}, b"<html>")
-        return send(self, method, target, headers, body, lambda _: done(page), fresh)
+    def resolve(host: str, port: int, *_: object) -> list[Any]:
+        addresses = answers.pop(0) if answers[1:] else answers[0]
+        return [(socket.AF_INET, 0, 0, "", (address, port)) for address in addresses]
 
-    monkeypatch.setattr(Endpoint, "send", proxy)
-    with evermind_client.session(600) as session:
-        with contextlib.suppress(evermind.EvermindError), session.lock("k"):
-            pass
-        eventually(lambda: not refusals and evermind_client.get("k") is None)
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    monkeypatch.setattr("evermind._runtime.resolver._REFRESH_EVERY", 0)
+    url = secure.endpoints[0].replace("127.0.0.1", "localhost")
+    with evermind.Client(url, api_key=secure.api_key, ca_file=secure.ca_file) as client:
+        assert client.get("k") is None
 
 
-def test_thousands_of_hedged_renewals_share_connections(monkeypatch: pytest.MonkeyPatch) -> None:
-    paths: list[str] = []
+def test_the_ca_file_is_read_again(secure: DevCluster, tmp_path: Path) -> None:
+    ca_file = tmp_path / "ca.pem"
+    with DevCluster(tls=True) as other:
+        shutil.copy(str(other.ca_file), ca_file)
+    with evermind.Client(secure.endpoints, api_key=secure.api_key, ca_file=ca_file) as client:
+        ca_file.write_text("-----BEGIN CERT")
+        with pytest.raises(evermind.Unavailable, match="EVERMIND_CA_FILE"):
+            client.get("k")
+        shutil.copy(str(secure.ca_file), ca_file)
+        assert client.get("k") is None
 
-    def send(self: Endpoint, method: str, path: str, *rest: Any) -> Cancel:
-        paths.append(path)
-        return lambda: None
 
-    monkeypatch.setattr(Endpoint, "send", send)
+def test_a_hanging_handshake_ends_at_the_timeout(secure: DevCluster) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"https://127.0.0.1:{server.getsockname()[1]}"
+        options: Any = {"api_key": "k", "ca_file": secure.ca_file, "timeout": 0.05}
+        with evermind.Client(url, **options) as client:
+            with pytest.raises(evermind.Unavailable, match="in time"):
+                client.lock("k").acquire(blocking=False)
+            # The uuid was never sent.
+            assert not client._engine.started()[1].pending_releases
+        with pytest.raises(evermind.Unavailable, match="in time"):
+            asyncio.run(evermind.aio.Client(url, **options).get("k"))
 
-    async def main() -> None:
-        async with evermind.aio.Client("http://a", api_key="k") as client:
-            transport = client._core().transport
-            endpoint = transport._cluster.endpoint(0)
-            for _ in range(64 + 4 * 256):
-                attempt = Attempt(Request("/lock/extend"), "{}", 0, endpoint, lambda: None)
-                attempt.is_single = True
-                transport._batcher.send(attempt)
-            await asyncio.sleep(0)
-            assert paths == ["/lock/extend"] * 64 + ["/v1/batch"] * 4
 
-    asyncio.run(main())
+@pytest.mark.parametrize(
+    ("data", "keeps_alive"),
+    [
+        (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", True),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n", True),
+        (b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}", False),
+        (b"HTTP/1.0 200 OK\r\nServer: a\r\n\r\n{}", False),
+    ],
+)
+def test_a_response_arrives_byte_by_byte(data: bytes, keeps_alive: bool) -> None:
+    parser = ResponseParser()
+    pieces = (data[start : start + 1] for start in range(len(data) + 1))
+    response = next(filter(None, map(parser.feed, pieces)))
+    assert (response.status, response.body, parser.keeps_alive) == (200, b"{}", keeps_alive)
+    assert len(response.headers) == data.count(b": ")

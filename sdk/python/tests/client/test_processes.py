@@ -1,4 +1,4 @@
-"""Forks, exits and gevent, each in a process of its own."""
+"""Forks and exits, each in a process of its own."""
 
 import pytest
 
@@ -30,6 +30,24 @@ def test_a_child_has_a_client_but_not_the_locks(evermind_cluster: DevCluster) ->
         session.close()
     """
     assert run_code(evermind_cluster, code).split() == ["True", "parent"]
+
+
+def test_a_fork_without_hooks(evermind_cluster: DevCluster) -> None:
+    code = """
+        import ctypes, os, signal, time, evermind
+        client = evermind.Client(prefix="no-hooks/")
+        with client.lock("before"):
+            pass
+        # Without its hooks, Python survives a fork only while no other thread wants the GIL.
+        while client._engine.started()[0]._sleeps_until < float("inf"):
+            time.sleep(0.01)
+        time.sleep(0.01)
+        is_parent = ctypes.PyDLL(None).fork() and os.wait()
+        signal.alarm(60)
+        print(client.lock("k", lease=600).acquire(blocking=False), flush=True)
+        os._exit(0)
+    """
+    assert run_code(evermind_cluster, code).split() == ["True", "False"]
 
 
 def test_forks_amid_calls_of_other_threads(evermind_cluster: DevCluster) -> None:
@@ -154,45 +172,3 @@ def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> 
     """
     # Python hides these by default, and reports the loop itself.
     run_code(evermind_cluster, code, "-Wignore::ResourceWarning")
-
-
-def test_gevent(evermind_cluster: DevCluster) -> None:
-    code = """
-        from gevent import monkey
-        monkey.patch_all()
-        import asyncio, time, gevent, evermind
-        client, other = evermind.Client(prefix="gevent/"), evermind.Client(prefix="gevent/")
-        lock, count = client.lock("k", lease=600, wait=60), 0
-
-        @lock
-        def increment():
-            global count
-            seen = count
-            gevent.sleep(0.001)
-            count = seen + 1
-
-        gevent.joinall([gevent.spawn(increment) for _ in range(20)], raise_error=True)
-        print(count, asyncio._get_running_loop())
-
-        with lock:
-            waiter = gevent.spawn(other.lock("k").acquire)
-            while not client.get("k").waiting:
-                pass
-            waiter.kill()
-            while client.get("k").waiting:
-                pass
-
-        with client.lock("busy", lease=6) as held:
-            # This greenlet does not yield until it sees a renewal.
-            left = held.remaining()
-            while left >= (left := held.remaining()) > 0:
-                monkey.get_original("time", "sleep")(0.01)
-
-        lock = other.lock("lost", on_lost=lambda error: print("lost"))
-        lock.acquire()
-        watcher = gevent.spawn(lock.held.lost.wait, 60)
-        gevent.sleep(0)
-        other.close()
-        print(watcher.get())
-    """
-    assert run_code(evermind_cluster, code).split() == ["20", "None", "lost", "True"]
