@@ -6,6 +6,7 @@ import inspect
 import logging
 import re
 import string
+import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
@@ -19,6 +20,8 @@ __all__ = ["skip_if_locked"]
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
 _log = logging.getLogger("evermind")
+# Celery publishes a retry before the failed run has returned, so the retry waits for this long.
+_RETRY_WAIT = 30.0
 
 
 class _Decorator(Protocol):
@@ -52,6 +55,9 @@ def skip_if_locked(
     the call raises an `EvermindError` and does not run. If the lock is lost, the call raises
     `LockLost`: an async function is cancelled, and any other runs to its end first.
 
+    The retry of a Celery task is never skipped. It waits for up to 30 s, and then raises
+    `LockNotAcquired`.
+
     Args:
         client: An `evermind.aio.Client` for an async function, otherwise an `evermind.Client`.
         key: The lock's key, as a format string over the function's parameters: `"sync/{user_id}"`.
@@ -77,15 +83,24 @@ def skip_if_locked(
             @functools.wraps(task)
             def run(*args: Any, **kwargs: Any) -> Any:
                 name = key_of(*args, **kwargs)
+                wait = _RETRY_WAIT if _is_celery_retry(task) else 0
                 with contextlib.ExitStack() as stack:
                     try:
-                        held = stack.enter_context(client.lock(name, lease=lease, wait=0))
+                        held = stack.enter_context(client.lock(name, lease=lease, wait=wait))
                     except evermind.EvermindError as error:
+                        if wait:
+                            raise
                         _skip_or_raise(error)
                         return None
                     until = now() + hold
                     try:
                         return finished(task(*args, **kwargs))
+                    except Exception as error:
+                        # `min_hold` would keep the retry out.
+                        celery = sys.modules.get("celery.exceptions")
+                        if celery and isinstance(error, celery.Retry):
+                            until = 0
+                        raise
                     finally:
                         # Leaving the block reports a loss, unless the task has raised.
                         with contextlib.suppress(evermind.LockLost):
@@ -121,8 +136,15 @@ def skip_if_locked(
     return decorate
 
 
+def _is_celery_retry(function: Callable[..., Any]) -> bool:
+    task = getattr(sys.modules.get("celery"), "current_task", None)
+    if not task or not task.request.retries:
+        return False
+    return inspect.unwrap(task.run) is inspect.unwrap(function)
+
+
 def _skip_or_raise(error: evermind.EvermindError) -> None:
-    # A run that the task itself has started, even through a scheduler, is `reentrant`.
+    # A run that the task itself has called is `reentrant`.
     if not isinstance(error, evermind.LockNotAcquired) and error.code != "reentrant":
         raise error
     _log.info("skipped a run: %s", error)
