@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: tasks.sh lint | test | nightly | docs | driver | counter
+# Usage: tasks.sh lint | test | nightly | hosts | docs | driver | overload | counter
 # Needs Python 3.11 or later (for tooz), with pip 22.3 or later.
 # The tests take the server from EVERMIND_BIN, or else from PATH.
 set -euo pipefail
@@ -11,7 +11,7 @@ unset PYTHONDONTWRITEBYTECODE
 environment() {
   local directory=$1 python=$2 stamp
   shift 2
-  stamp=$({ echo "$PWD $*"; cat pyproject.toml requirements-dev.txt; } | cksum)
+  stamp=$({ echo "$PWD $*"; cat pyproject.toml requirements-*.txt; } | cksum)
   [[ $stamp == "$(cat "$directory/stamp" 2>/dev/null)" ]] && return
   [[ -x $directory/bin/python ]] || "$python" -m venv --without-pip "$directory"
   python3 -m pip --python "$directory/bin/python" --disable-pip-version-check \
@@ -21,12 +21,17 @@ environment() {
 
 tools() { environment .venv python3 -r requirements-dev.txt; }
 
-# Prints the command of a conformance driver.
+# Prints the command of a program in conformance/.
 driver() {
   environment .venv-driver python3
   # The drivers start concurrently, so each would compile the modules.
   .venv-driver/bin/python -c 'import evermind.aio'
   printf '%s\n' "$PWD/.venv-driver/bin/python" "$PWD/conformance/$1"
+}
+
+hosts() {
+  environment .venv-hosts python3 -r requirements-hosts.txt
+  .venv-hosts/bin/pytest --quiet tests/hosts "$@"
 }
 
 case ${1:-} in
@@ -44,26 +49,29 @@ case ${1:-} in
     mapfile -t command < <(driver blocking_driver.py)
     server=$(command -v "${EVERMIND_BIN:-evermind}")
     "${EVERMIND_CONFORMANCE:-$(dirname "$server")/evermind-conformance}" -- "${command[@]}"
-    mapfile -t pins < <(grep -E '^(gevent|h11|pdoc|pytest|typing-extensions)==' requirements-dev.txt)
+    mapfile -t pins < <(grep -E '^(httptools|pdoc|pytest|typing-extensions)==' requirements-dev.txt)
     # The oldest and the newest supported version. pyenv needs PYENV_VERSION to find them.
     for version in 3.10 3.13; do
       python=$(PYENV_VERSION=$version "python$version" -c 'import sys; print(sys.executable)')
       environment ".venv-$version" "$python" "${pins[@]}"
       ".venv-$version/bin/pytest" --quiet tests/client
     done
+    hosts
     ;;
+  hosts) hosts "${@:2}" ;;
   docs)
     tools
     .venv/bin/pdoc --docformat google --output-directory build/docs \
       evermind evermind.aio evermind.testing evermind.integrations
     ;;
   driver) driver driver.py ;;
+  overload) driver overload.py ;;
   counter)
     tools
     printf '%s\n' "$PWD/.venv/bin/python" "$PWD/examples/fencing/worker.py"
     ;;
   *)
-    echo "usage: $0 lint | test | nightly | docs | driver | counter" >&2
+    echo "usage: $0 lint | test | nightly | hosts | docs | driver | overload | counter" >&2
     exit 2
     ;;
 esac
