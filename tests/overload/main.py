@@ -24,8 +24,8 @@ THREADS_MAX = {
     "rust": (0, 0),
     "typescript": (0, 0),
     "typescript-fetch": (0, 0),
-    "python": (4, 24),
-    "python-asyncio": (4, 0),
+    "python": (10, 1),
+    "python-asyncio": (0, 1),
     "go": (0, 0),
     "java": (4, 24),
 }

@@ -11,7 +11,7 @@ from evermind.testing import DevCluster
 README = (Path(__file__).parents[2] / "README.md").read_text()
 
 
-@pytest.mark.parametrize("title", ["Celery and cron", "tooz"])
+@pytest.mark.parametrize("title", ["Celery and cron", "A Celery task class", "Telemetry", "tooz"])
 def test_the_code_of_a_section_runs(evermind_cluster: DevCluster, title: str) -> None:
     section = README.split(f"\n## {title}\n")[1].split("\n## ")[0]
     (code,) = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
