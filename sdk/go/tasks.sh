@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: tasks.sh lint|test|nightly|driver|counter|overload. The tests take the server from EVERMIND_BIN, or PATH.
+# Usage: tasks.sh lint|test|nightly|hosts|driver|counter|overload. The tests take the server from EVERMIND_BIN, or PATH.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -23,16 +23,15 @@ run_tests() {
   return "$status"
 }
 
-# Runs `go test ARGUMENTS` in an integration, with further requirements in a copy of its go.mod.
-# Usage: test_with INTEGRATION 'MODULE@VERSION...' ARGUMENTS...
+# Runs `go test ARGUMENTS` in an integration, with a further requirement in a copy of its go.mod.
+# Usage: test_with INTEGRATION MODULE@VERSION ARGUMENTS...
 test_with() (
   cd "integrations/$1"
   echo "$1 with $2"
-  read -ra requirements <<<"$2"
   copy=$(mktemp -d)
   trap 'rm -r "$copy"' EXIT
   cp go.mod go.sum "$copy"
-  go get -modfile="$copy/go.mod" "${requirements[@]}"
+  go get -modfile="$copy/go.mod" "$2"
   go test -modfile="$copy/go.mod" -mod=mod -vet=off -count=1 "${@:3}"
 )
 
@@ -86,7 +85,7 @@ case "${1:-}" in
     echo "$PWD/examples/fencing/worker/worker"
     ;;
   *)
-    echo "usage: $0 lint|test|nightly|driver|counter|overload" >&2
+    echo "usage: $0 lint|test|nightly|hosts|driver|counter|overload" >&2
     exit 2
     ;;
 esac

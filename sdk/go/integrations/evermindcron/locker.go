@@ -52,7 +52,8 @@ func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermi
 
 // Lock acquires the lock of a job without waiting. It fails with [evermind.ErrNotAcquired] if the
 // lock is held, and with [context.DeadlineExceeded] if the cluster has not responded within
-// minHold/2. After any error, gocron skips the run and calls the job's AfterLockError listener.
+// minHold/2. The client's Timeout applies too. After any error, gocron skips the run and calls the
+// job's AfterLockError listener.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	// A request that is retried for longer could succeed after another scheduler's run of this tick.
 	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)

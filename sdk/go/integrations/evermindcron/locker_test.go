@@ -91,7 +91,7 @@ func TestUnresponsiveClusterSkipsTheTick(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer silent.Close()
-	client, err := evermind.New(evermind.Config{APIKey: "key", Endpoints: []string{"http://" + silent.Addr().String()}})
+	client, err := evermind.New(evermind.Config{APIKey: "key", Timeout: 30 * time.Second, Endpoints: []string{"http://" + silent.Addr().String()}})
 	must(t, err)
 	defer client.Close()
 	locker, err := evermindcron.NewLocker(client, time.Second)

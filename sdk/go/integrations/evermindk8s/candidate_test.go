@@ -147,6 +147,7 @@ func (c *candidate) connect() *evermind.Client {
 	}))
 	config := server.Config
 	config.Endpoints = []string{proxy.URL}
+	config.Timeout = patience // One test delays each response beyond the default.
 	client, err := evermind.New(config)
 	c.election.must(err)
 	c.election.Cleanup(func() {
