@@ -101,15 +101,12 @@ enum Command {
     Watch(watch::Args),
     Run(run::Args),
     /// Internal to `lock run`: terminates the command when the lock is lost
-    #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Watchdog,
     /// Internal to `lock run`: replaces itself with the command
-    #[cfg(target_os = "linux")]
     #[command(hide = true)]
-    Exec(run::exec::Args),
+    Exec(run::watchdog::exec::Args),
     /// Internal to `lock run`: detects signals to the whole process group
-    #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Canary,
 }
@@ -125,7 +122,7 @@ struct AcquireArgs {
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
     lease: Duration,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
-    #[arg(long, value_parser = parse_wait, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
     #[arg(conflicts_with_all = ["retry_attempts", "retry_delay", "retry_jitter"])]
     wait: Option<Duration>,
     /// Number of retries, as in the HTTP API; an alternative to --wait
@@ -158,13 +155,6 @@ type Object = serde_json::Map<String, serde_json::Value>;
 fn parse_object(text: &str) -> Result<Object, String> {
     let object = serde_json::from_str(text);
     object.map_err(|error| format!("expected a JSON object, for example {{\"job\":7}}: {error}"))
-}
-
-fn parse_wait(text: &str) -> Result<Duration, String> {
-    if text == "forever" {
-        return Ok(Duration::MAX);
-    }
-    parse_duration(text).map_err(|error| format!("expected a time or `forever`: {error}"))
 }
 
 impl AcquireArgs {
@@ -205,11 +195,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Command::Show { target, stale } => explain::run(target, *stale),
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
-        #[cfg(target_os = "linux")]
         Command::Watchdog => run::watchdog::run(),
-        #[cfg(target_os = "linux")]
-        Command::Exec(args) => run::exec::run(args),
-        #[cfg(target_os = "linux")]
+        Command::Exec(args) => run::watchdog::exec::run(args),
         Command::Canary => run::watchdog::run_canary(),
         Command::Acquire { common, .. }
         | Command::Extend { common, .. }

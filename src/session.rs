@@ -53,10 +53,12 @@ enum Command {
     /// lock reaches its --max-hold.
     #[command(after_help = format!("The command's environment has the session id in \
         EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY and \
-        EVERMIND_CA_FILE. Unset EVERMIND_SESSION to acquire a\nlock with --lease.\n\n{}", help::LOCK_TABLE))]
+        EVERMIND_CA_FILE. Unset EVERMIND_SESSION to acquire a\nlock with --lease.\n\n{}", help::RUN_TABLE))]
     Run {
         #[command(flatten)]
         terms: Terms,
+        #[command(flatten)]
+        options: lock::run::JobOptions,
         #[command(flatten)]
         connection: Connection,
         /// Command to run, after --
@@ -113,11 +115,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (client, json) = match &args.command {
         Command::Run {
             terms,
+            options,
             connection,
             command,
         } => {
             let owner = terms.owner(std::process::id());
-            let run = lock::run::session::run(connection, terms.ttl, owner.as_deref(), command);
+            let run =
+                lock::run::session::run(connection, terms.ttl, owner.as_deref(), options, command);
             return single_threaded()?.block_on(run);
         }
         Command::Open { common, .. } | Command::Close { common, .. } => {

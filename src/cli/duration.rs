@@ -5,6 +5,15 @@ use std::time::Duration;
 
 pub(crate) use evermind_client::format_ms as show;
 
+/// Parses a time, or `forever` as [`Duration::MAX`].
+pub(crate) fn parse_or_forever(text: &str) -> Result<Duration, String> {
+    if text == "forever" {
+        return Ok(Duration::MAX);
+    }
+    humantime::parse_duration(text)
+        .map_err(|error| format!("expected a time or `forever`: {error}"))
+}
+
 /// Converts to whole milliseconds, the unit of the API. Saturates at `u64::MAX`.
 pub(crate) fn as_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)

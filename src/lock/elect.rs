@@ -11,7 +11,7 @@ use humantime::parse_duration;
 
 use super::AcquireArgs;
 use super::admin::shown;
-use super::run::Args as LockRun;
+use super::run::{Args as LockRun, JobOptions};
 use super::share::ShareArgs;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
@@ -28,7 +28,7 @@ use crate::cli::{output, progress};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the name of the election in \
-    EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", help::LOCK_TABLE))]
+    EVERMIND_LOCK_KEY and the\nfencing token of the leader in EVERMIND_FENCING_TOKEN.\n\n{}", help::RUN_TABLE))]
 pub(crate) struct Args {
     /// Election name, also used as the lock name
     name: String,
@@ -39,11 +39,16 @@ pub(crate) struct Args {
     #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
     lease: Duration,
     /// Print the current leader and every leader change, without becoming a candidate
-    #[arg(long, conflicts_with_all = ["command", "value", "lease"])]
+    #[arg(long, conflicts_with_all = ["command", "value", "lease", "grace", "linger", "pass_api_key"])]
     observe: bool,
     /// With --observe: print the server's events, one JSON object per line
     #[arg(long, requires = "observe")]
     json: bool,
+    /// Keep the API key and other Evermind credentials in the command's environment
+    #[arg(long)]
+    pass_api_key: bool,
+    #[command(flatten)]
+    options: JobOptions,
     #[command(flatten)]
     connection: Connection,
     /// Command to run while this candidate is the leader, after --
@@ -72,7 +77,13 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
         owner: args.value,
         metadata: None,
     };
-    let candidate = LockRun::candidate(lock, args.command, args.connection);
+    let candidate = LockRun::candidate(
+        lock,
+        args.command,
+        args.options,
+        args.pass_api_key,
+        args.connection,
+    );
     single_threaded()?.block_on(super::run::run(&candidate))
 }
 

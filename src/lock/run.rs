@@ -1,25 +1,20 @@
 //! `evermind lock run`: runs a command while holding a lock.
 
-#[cfg(target_os = "linux")]
-pub(super) mod exec;
-#[cfg(target_os = "linux")]
 mod guard;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "no job runs"))]
 mod held;
-#[cfg(target_os = "linux")]
 mod job;
-#[cfg(target_os = "linux")]
+mod job_control;
 mod leftovers;
-#[cfg(target_os = "linux")]
+mod members;
+mod options;
+mod outcome;
+mod platform;
+mod process_table;
 mod processes;
-#[cfg(target_os = "linux")]
 mod schedule;
 pub(crate) mod session;
-#[cfg(target_os = "linux")]
 mod signals;
-#[cfg(not(target_os = "linux"))]
-mod unsupported;
-#[cfg(target_os = "linux")]
+mod terminal;
 pub(super) mod watchdog;
 
 use std::process::ExitCode;
@@ -28,14 +23,13 @@ use std::time::Duration;
 
 use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
-use evermind_process::exit::Failure;
+use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 use humantime::parse_duration;
 
 use self::held::{Begun, Held};
-use self::job::Job;
-#[cfg(not(target_os = "linux"))]
-use self::unsupported as job;
+use self::job::{Job, not_begun};
+pub(crate) use self::options::JobOptions;
 use super::{AcquireArgs, session_id, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::help;
@@ -58,9 +52,9 @@ const CREDENTIALS: &[&str] = &[
 /// they do under `env`.
 ///
 /// If the lock cannot be extended, or if this process dies, the command and all its descendants
-/// receive SIGTERM, and then SIGKILL before the lease expires. When the command exits, its
-/// remaining descendants are terminated in the same way and listed on stderr; then the lock is
-/// released. A daemon in its own session is listed but keeps running.
+/// receive SIGTERM, and then SIGKILL before the lease expires. When the command exits, the lock is
+/// held until its remaining descendants have exited too. After --linger they are terminated and
+/// listed on stderr. A daemon in its own session is listed but keeps running.
 ///
 /// While the command is suspended (Ctrl-Z), the lock is not extended, and the command is terminated
 /// when the lease expires. A process owned by another user, for example under `sudo`, cannot be
@@ -69,7 +63,7 @@ const CREDENTIALS: &[&str] = &[
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the names of the locks in \
-    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", help::LOCK_TABLE))]
+    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", help::RUN_TABLE))]
 pub(super) struct Args {
     #[command(flatten)]
     lock: AcquireArgs,
@@ -99,6 +93,14 @@ pub(super) struct Args {
     /// Keep the API key and other Evermind credentials in the command's environment
     #[arg(long)]
     pass_api_key: bool,
+    /// Exit code if another client holds the lock, 0 to 255
+    #[arg(long, short = 'E', value_name = "CODE", default_value_t = exit::NOT_ACQUIRED)]
+    conflict_exit_code: u8,
+    /// Print nothing if the command is skipped because another client holds the lock
+    #[arg(long, short)]
+    quiet: bool,
+    #[command(flatten)]
+    options: JobOptions,
     #[command(flatten)]
     connection: Connection,
     #[arg(skip)]
@@ -110,6 +112,8 @@ impl Args {
     pub(super) fn candidate(
         lock: AcquireArgs,
         command: Vec<std::ffi::OsString>,
+        options: JobOptions,
+        pass_api_key: bool,
         connection: Connection,
     ) -> Self {
         Self {
@@ -119,14 +123,17 @@ impl Args {
             min_hold: None,
             session: None,
             describe: false,
-            pass_api_key: false,
+            pass_api_key,
+            conflict_exit_code: exit::NOT_ACQUIRED,
+            quiet: false,
+            options,
             connection,
             is_candidate: true,
         }
     }
 }
 
-pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
+fn check_times(args: &Args) -> Result<(), Failure> {
     let lease = args.lock.lease;
     if lease < LEASE_MIN {
         return Err(
@@ -141,11 +148,21 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
                 .hint("the command is terminated shortly before --max-hold, so allow it more time"),
         );
     }
-    let min_hold = args.min_hold.unwrap_or_default();
-    if min_hold > lease {
+    if args.min_hold.is_some_and(|min_hold| min_hold > lease) {
         return Err(Failure::usage("--min-hold must not exceed --lease")
             .hint("raise --lease: nothing extends the lease after the command has exited"));
     }
+    if let Some(max_hold) = args.lock.share.max_hold {
+        args.options.check_grace(max_hold, "--max-hold")?;
+    }
+    if args.session.is_none() {
+        args.options.check_grace(lease, "--lease")?;
+    }
+    Ok(())
+}
+
+pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
+    check_times(args)?;
     let mut request = args.lock.request(std::process::id());
     if let Some(uuid) = request.uuid.as_ref().filter(|_| !args.adopt) {
         check_room_for_suffix(uuid)?;
@@ -167,17 +184,23 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
                 // Without --owner, the lock inherits the session's owner.
                 request.owner.clone_from(&args.lock.owner);
                 let joining = client.join_session(id);
-                let session = progress::wait_for(&client, NO_RESPONSE_YET, joining).await?;
+                let session = progress::wait_for(&client, NO_RESPONSE_YET, joining)
+                    .await
+                    .map_err(not_begun)?;
+                let ttl = Duration::from_millis(session.last_response().expires_in_ms);
+                args.options.check_grace(ttl, "the session's --ttl")?;
                 Some(joined.get_or_init(|| session))
             }
             None => None,
         };
         // A lock of a session ends at its --max-hold, even if that is shorter than the time to live.
-        let length = session.map_or(lease, |session| {
+        let length = session.map_or(args.lock.lease, |session| {
             let ttl_ms = session.last_response().expires_in_ms;
             Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
         });
-        let guard = acquire(args, &client, session, &request).await?;
+        let guard = acquire(args, &client, session, &request)
+            .await
+            .map_err(not_begun)?;
         let set = vec![
             // Lock names cannot contain newlines.
             ("EVERMIND_LOCK_KEY", guard.keys().join("\n")),
@@ -186,17 +209,24 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         ];
         let held = Held::Lock {
             guard,
-            closed_until: Moment::now().plus(min_hold),
+            closed_until: Moment::now().plus(args.min_hold.unwrap_or_default()),
             session: session.map(|session| session.lease().clone()),
         };
         Ok(Begun { held, length, set })
     };
     let job = Job {
         command: &args.command,
+        options: &args.options,
         unset: if args.pass_api_key { &[] } else { CREDENTIALS },
         joined: &joined,
     };
-    job.run(&client, Box::pin(begin)).await
+    match job.run(&client, Box::pin(begin)).await {
+        Err(held) if held.code == exit::NOT_ACQUIRED && args.quiet => {
+            Ok(args.conflict_exit_code.into())
+        }
+        Err(held) if held.code == exit::NOT_ACQUIRED => Err(held.code(args.conflict_exit_code)),
+        outcome => outcome,
+    }
 }
 
 async fn acquire(
@@ -205,16 +235,17 @@ async fn acquire(
     session: Option<&Session>,
     request: &AcquireRequest,
 ) -> Result<LockGuard, Error> {
-    if let Some(session) = session {
-        return waiting::acquire(client, request, async |request| session.lock(request).await)
-            .await;
-    }
-    if args.adopt {
-        return waiting::acquire(client, request, async |request| client.adopt(request).await)
-            .await;
+    let attempt = async |request: &AcquireRequest| match session {
+        Some(session) => session.lock(request).await,
+        None if args.adopt => client.adopt(request).await,
+        None => client.lock(request).await,
+    };
+    // A wait with a time limit may end in a skip, so --quiet omits its progress messages too.
+    if args.quiet && args.lock.wait != Some(Duration::MAX) {
+        return attempt(request).await;
     }
     if !args.is_candidate {
-        return waiting::acquire(client, request, async |request| client.lock(request).await).await;
+        return waiting::acquire(client, request, attempt).await;
     }
     let on_retry = |error: &Error| say!("evermind: still a candidate, retrying: {error}");
     let guard = waiting::explain(client, request, client.campaign_with(request, on_retry)).await?;

@@ -13,6 +13,8 @@ pub(super) enum Released {
     /// The cluster reports that the lock or the session had already ended.
     HadEnded(String),
     Failed(Error),
+    /// No release was sent.
+    Abandoned,
 }
 
 /// The result of the acquire, or of opening the session.
@@ -80,6 +82,13 @@ impl Held {
             Self::Lock { .. } => None,
             Self::Session(session, _) => forced_release(&session.last_response()),
         })
+    }
+
+    /// Leaves the lock or the session to expire after this process has exited.
+    pub(super) fn abandon(self) -> Released {
+        // Dropping it would release it.
+        std::mem::forget(self);
+        Released::Abandoned
     }
 
     /// Releases the lock or closes the session. `has_run` is false if the command did not start.

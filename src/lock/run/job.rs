@@ -5,16 +5,16 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use evermind_client::{Client, Error, Moment, Session};
+use evermind_client::{Client, Code, Error, Moment, Session};
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 use nix::sys::signal::Signal;
 
-use super::guard::{Exit, Guard, RunOutcome};
+use super::guard::Guard;
 use super::held::{Begun, Released};
-use super::schedule;
+use super::options::JobOptions;
+use super::outcome::RunOutcome;
 use super::signals::{self, Signals};
-use super::watchdog::Watchdog;
 use crate::cli::client_error::to_failure;
 use crate::cli::progress;
 
@@ -24,6 +24,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A command to run under a lock or a session.
 pub(super) struct Job<'a> {
     pub(super) command: &'a [OsString],
+    pub(super) options: &'a JobOptions,
     /// The environment variables that the command does not inherit.
     pub(super) unset: &'a [&'a str],
     /// The session of another process, once the job has joined it. It outlives the job, so a lock
@@ -37,7 +38,7 @@ impl Job<'_> {
     pub(super) async fn run(
         &self,
         client: &Client,
-        begin: impl Future<Output = Result<Begun, Error>>,
+        begin: impl Future<Output = Result<Begun, Failure>>,
     ) -> Result<ExitCode, Failure> {
         let mut signals = Signals::new()
             .map_err(|error| Failure::new(format!("cannot listen for signals: {error}")))?;
@@ -53,7 +54,7 @@ impl Job<'_> {
             client.close().await;
         }
         let granted = match started {
-            Ok(outcome) => outcome.map_err(to_failure)?,
+            Ok(outcome) => outcome?,
             Err(signal) => return Ok(signals::die_of(signal)),
         };
         let outcome = self.supervise(&granted, &mut signals).await;
@@ -62,8 +63,20 @@ impl Job<'_> {
         let in_time = held_until.is_some_and(|end| Moment::now() < end);
         // The release comes first, because writing to stderr may block.
         let (mut ended, mut is_left_held) = (None, false);
-        match granted.held.release(outcome.is_ok()).await {
+        let released = if outcome
+            .as_ref()
+            .is_ok_and(|it| !it.leftovers.stuck.is_empty())
+        {
+            granted.held.abandon()
+        } else {
+            granted.held.release(outcome.is_ok()).await
+        };
+        match released {
             Released::Yes => {}
+            Released::Abandoned => {
+                say!("warning: the {noun} {name:?} was not released, because the job still runs");
+                is_left_held = true;
+            }
             Released::HadEnded(why) => ended = in_time.then_some(why),
             Released::Failed(error) if self.joined.get().is_some() => {
                 is_left_held = error.is_definite() || !self.is_released(client, &mut signals).await;
@@ -75,10 +88,13 @@ impl Job<'_> {
                 say!("hint: the {noun} ends when its lease expires");
             }
         }
-        if is_left_held {
+        if is_left_held && self.joined.get().is_some() {
             warn_still_held();
         }
-        conclude(noun, outcome?, ended, is_left_held)
+        let mut outcome = outcome?;
+        let ended = ended.map(|why| format!("another client released it: {why}"));
+        outcome.lost = outcome.lost.or(ended);
+        outcome.conclude(noun, self.options.linger, is_left_held)
     }
 
     /// Waits for the releases in the joined session. Returns `false` if one stays unconfirmed.
@@ -97,17 +113,13 @@ impl Job<'_> {
 
     /// Runs the command until it exits or the lease is lost.
     async fn supervise(&self, begun: &Begun, signals: &mut Signals) -> Result<RunOutcome, Failure> {
-        let (held, length, set) = (&begun.held, begun.length, &begun.set);
-        let deadline = held.lease().deadline();
-        let schedule = schedule::before(deadline, length);
-        let blocked = signals.blocked_before();
-        let watchdog =
-            Watchdog::start(self.command, set, self.unset, blocked, schedule).map_err(|error| {
+        let guard = Guard::start(self.command, self.unset, self.options, begun, signals).map_err(
+            |error| {
                 Failure::new(format!("cannot start the command: {error}"))
                     .code(exit::NOT_STARTED)
                     .hint("check the limits on processes and open files")
-            })?;
-        let guard = Guard::new(held, deadline, length, signals, watchdog);
+            },
+        )?;
         guard.run().await
     }
 }
@@ -115,11 +127,11 @@ impl Job<'_> {
 /// Waits for a signal whose default action is to terminate. Ctrl-Z still stops this process.
 async fn fatal_signal(signals: &mut Signals) -> Signal {
     loop {
-        let received = signals.next().await;
-        if received.stops() {
-            signals::take_default_action(received.signal);
-        } else if !received.is_ignored_by_default() {
-            return received.signal;
+        let signal = signals.next().await;
+        if signals::stops(signal) {
+            signals::take_default_action(signal);
+        } else if signals::terminates(signal) {
+            return signal;
         }
     }
 }
@@ -129,27 +141,17 @@ fn warn_still_held() {
     say!("hint: close the session, or force-release the lock with `evermind lock break`");
 }
 
-/// Returns the command's status, or fails after a loss. `ended` is the reason why the lock or the
-/// session had ended before its release.
-fn conclude(
-    noun: &str,
-    outcome: RunOutcome,
-    ended: Option<String>,
-    is_left_held: bool,
-) -> Result<ExitCode, Failure> {
-    outcome.leftovers.warn();
-    let ended = ended.map(|why| format!("another client released it: {why}"));
-    let lost = outcome.lost.or(ended);
-    if let Some(why) = lost {
-        return Err(Failure::new(format!("the {noun} was lost: {why}"))
-            .hint("the command's last changes may be incomplete, and another client may hold the lock now")
-            .code(exit::LOST));
+/// Converts an error that kept the command from starting. The exit code 75 is reserved for a held
+/// lock, because scripts take it to mean that another machine runs the job.
+pub(super) fn not_begun(error: Error) -> Failure {
+    let code = match error.code() {
+        _ if matches!(error, Error::Lost(_)) => exit::UNAVAILABLE,
+        Some(Code::LockHeld) => exit::NOT_ACQUIRED,
+        Some(Code::RateLimited | Code::LimitReached) => exit::UNAVAILABLE,
+        _ => exit::OTHER,
+    };
+    match to_failure(error) {
+        failure if failure.code == exit::NOT_ACQUIRED => failure.code(code),
+        failure => failure,
     }
-    Ok(match outcome.exit {
-        // A script must not continue as if the lock were free.
-        Some(Exit::Code(0)) if is_left_held => ExitCode::from(exit::UNAVAILABLE),
-        Some(Exit::Code(code)) => ExitCode::from(u8::try_from(code).unwrap_or(exit::OTHER)),
-        Some(Exit::Signal(signal)) => signals::die_of(signal),
-        None => ExitCode::from(exit::OTHER),
-    })
 }

@@ -9,6 +9,8 @@ use super::processes::{self, Process};
 pub(in crate::lock) struct Leftovers {
     /// Processes that the command left running, and that were then terminated.
     pub(super) terminated: Vec<Process>,
+    /// Processes that were still running after the grace period.
+    pub(super) killed: Vec<Process>,
     /// Daemons in their own sessions, which keep running.
     pub(super) daemons: Vec<Process>,
     /// Processes that could not be terminated.
@@ -16,6 +18,12 @@ pub(in crate::lock) struct Leftovers {
 }
 
 impl Leftovers {
+    pub(super) fn set_stuck(&mut self, stuck: Vec<Process>) {
+        self.terminated.retain(|process| !stuck.contains(process));
+        self.killed.retain(|process| !stuck.contains(process));
+        self.stuck = stuck;
+    }
+
     pub(super) fn warn(&self) {
         let warn = |processes: &[Process], what: &str| {
             if !processes.is_empty() {
@@ -25,6 +33,10 @@ impl Leftovers {
         warn(
             &self.terminated,
             "terminated processes that the command left running",
+        );
+        warn(
+            &self.killed,
+            "killed processes that did not exit within the grace period",
         );
         warn(
             &self.daemons,

@@ -8,7 +8,8 @@ use std::time::Duration;
 use evermind_process::exit::Failure;
 
 use super::held::{Begun, Held};
-use super::job::Job;
+use super::job::{Job, not_begun};
+use super::options::JobOptions;
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
@@ -27,13 +28,17 @@ pub(crate) async fn run(
     connection: &Connection,
     ttl: Duration,
     owner: Option<&str>,
+    options: &JobOptions,
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
+    options.check_grace(ttl, "--ttl")?;
     let client = connection.client()?;
     let mut set = connection.variables()?;
     let open = async {
         let opening = client.session(ttl, owner);
-        let session = progress::wait_for(&client, NO_RESPONSE_YET, opening).await?;
+        let session = progress::wait_for(&client, NO_RESPONSE_YET, opening)
+            .await
+            .map_err(not_begun)?;
         set.push(("EVERMIND_SESSION", session.id().to_owned()));
         Ok(Begun {
             held: Held::Session(session, Box::new(client.clone())),
@@ -43,6 +48,7 @@ pub(crate) async fn run(
     };
     let job = Job {
         command,
+        options,
         unset: UNSET,
         joined: &OnceLock::new(),
     };

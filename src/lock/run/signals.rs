@@ -1,40 +1,45 @@
-//! Signal handling for `lock run`. Signals are read from a signalfd, with no handlers installed, so
-//! that a signal that the caller ignores stays ignored in this process and in the command.
+//! Signal handling for `lock run`. Signals are blocked and read with sigwait(3), so that a signal
+//! that the caller ignores stays ignored in this process and in the command.
 
 use std::io;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use nix::errno::Errno;
 use nix::sys::resource::{Resource, setrlimit};
-use nix::sys::signal::{SigSet, Signal, raise};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::{SigSet, Signal, killpg, raise};
+use nix::unistd::getpgrp;
 use tokio::sync::mpsc;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Received {
-    pub(super) signal: Signal,
-    /// True if a process sent the signal. Otherwise the kernel sent it (Ctrl-C, Ctrl-Z, hang-up) to
-    /// the whole process group, including the command.
-    pub(super) from_process: bool,
-    pub(super) sender: u32,
+/// The signals whose default action is to do nothing.
+const HARMLESS: &[Signal] = &[
+    Signal::SIGCHLD,
+    Signal::SIGCONT,
+    Signal::SIGURG,
+    Signal::SIGWINCH,
+    #[cfg(target_os = "macos")]
+    Signal::SIGINFO,
+    #[cfg(target_os = "macos")]
+    Signal::SIGIO,
+];
+
+/// Returns `true` if the default action is to stop the process.
+pub(super) fn stops(signal: Signal) -> bool {
+    matches!(signal, Signal::SIGTSTP | Signal::SIGTTIN | Signal::SIGTTOU)
 }
 
-impl Received {
-    /// Returns `true` if the default action is to stop the process.
-    pub(super) fn stops(self) -> bool {
-        use Signal::{SIGTSTP, SIGTTIN, SIGTTOU};
-        matches!(self.signal, SIGTSTP | SIGTTIN | SIGTTOU)
-    }
-
-    pub(super) fn is_ignored_by_default(self) -> bool {
-        use Signal::{SIGCHLD, SIGCONT, SIGURG, SIGWINCH};
-        matches!(self.signal, SIGCHLD | SIGCONT | SIGURG | SIGWINCH)
-    }
+/// Returns `true` if the default action is to terminate the process.
+pub(super) fn terminates(signal: Signal) -> bool {
+    !stops(signal) && !HARMLESS.contains(&signal)
 }
 
 pub(super) struct Signals {
-    received: mpsc::UnboundedReceiver<Received>,
+    received: mpsc::Receiver<Signal>,
     /// Signals that were blocked at startup. The command inherits this mask.
     blocked_before: Vec<i32>,
+    /// Set as soon as SIGCONT arrives, even while the main thread is busy.
+    pub(super) has_sigcont: Arc<AtomicBool>,
 }
 
 impl Signals {
@@ -43,14 +48,28 @@ impl Signals {
     pub(super) fn new() -> io::Result<Self> {
         let before = SigSet::thread_get_mask()?;
         let blocked_before = before.iter().map(|signal| signal as i32).collect();
-        let descriptor = block(&all_but_ignored(), SfdFlags::empty())?;
-        let (sender, received) = mpsc::unbounded_channel();
+        // Without a handler, macOS discards these signals even if they are blocked. The handler
+        // also replaces an ignored SIGCHLD, with which the kernel discards exit statuses.
+        for signal in HARMLESS {
+            signal_hook::flag::register(*signal as i32, Arc::default())?;
+        }
+        let set = all_but_ignored();
+        set.thread_block()?;
+        let (sender, received) = mpsc::channel(Signal::iterator().count());
+        let has_sigcont = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_sigcont);
         std::thread::Builder::new()
             .name("signals".to_owned())
-            .spawn(move || while read(&descriptor).is_some_and(|it| sender.send(it).is_ok()) {})?;
+            .spawn(move || {
+                while let Some(signal) = wait(&set) {
+                    flag.fetch_or(signal == Signal::SIGCONT, Ordering::SeqCst);
+                    let _ = sender.blocking_send(signal);
+                }
+            })?;
         Ok(Self {
             received,
             blocked_before,
+            has_sigcont,
         })
     }
 
@@ -58,7 +77,7 @@ impl Signals {
         self.blocked_before.clone()
     }
 
-    pub(super) async fn next(&mut self) -> Received {
+    pub(super) async fn next(&mut self) -> Signal {
         match self.received.recv().await {
             Some(received) => received,
             None => std::future::pending().await,
@@ -66,29 +85,11 @@ impl Signals {
     }
 }
 
-/// Blocks signals and returns the descriptor to read them from.
-pub(super) fn block(set: &SigSet, flags: SfdFlags) -> io::Result<SignalFd> {
-    set.thread_block()?;
-    Ok(SignalFd::with_flags(set, flags | SfdFlags::SFD_CLOEXEC)?)
-}
-
-/// Reads the next signal. Returns `None` on error, or if a non-blocking descriptor has none.
-pub(super) fn read(descriptor: &SignalFd) -> Option<Received> {
+fn wait(set: &SigSet) -> Option<Signal> {
     loop {
-        let info = match descriptor.read_signal() {
-            Err(nix::errno::Errno::EINTR) => continue,
-            Ok(Some(info)) => info,
-            Ok(None) | Err(_) => return None,
-        };
-        let number = i32::try_from(info.ssi_signo).unwrap_or(0);
-        if let Ok(signal) = Signal::try_from(number) {
-            // sigaction(2): a signal from a process has SI_USER, which is 0, or a negative code.
-            let from_process = info.ssi_code <= 0;
-            return Some(Received {
-                signal,
-                from_process,
-                sender: info.ssi_pid,
-            });
+        match set.wait() {
+            Err(Errno::EINTR) => {}
+            outcome => return outcome.ok(),
         }
     }
 }
@@ -97,7 +98,7 @@ pub(super) fn read(descriptor: &SignalFd) -> Option<Received> {
 ///
 /// SIGPIPE is excluded, because it results from this process's own writes. So are real-time
 /// signals, which `Signal` cannot represent; they kill this process and, with it, the command.
-pub(super) fn all_but_ignored() -> SigSet {
+fn all_but_ignored() -> SigSet {
     let ignored = ignored();
     let mut set = SigSet::empty();
     for signal in Signal::iterator() {
@@ -115,7 +116,8 @@ pub(super) fn from_numbers(numbers: impl Iterator<Item = i32>) -> SigSet {
         .collect()
 }
 
-/// Returns the bit mask of ignored signals: see `SigIgn` in proc(5).
+/// Returns the bit mask of ignored signals: see `SigIgn` in proc(5). Only Linux needs it: macOS
+/// discards an ignored signal even if it is blocked.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -130,6 +132,7 @@ fn ignored() -> u64 {
 pub(super) fn die_of(signal: Signal) -> ExitCode {
     // The command may have dumped core. A second dump, of this process, is of no use.
     let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);
+    #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_dumpable(false);
     // Rust's own handler for SIGSEGV uninstalls itself at the first signal.
     for _ in 0..2 {
@@ -141,10 +144,27 @@ pub(super) fn die_of(signal: Signal) -> ExitCode {
 /// Raises a signal with its default action, which terminates or stops this process. If the same
 /// signal is already pending, it is delivered only once.
 pub(super) fn take_default_action(signal: Signal) {
-    let mut set = SigSet::empty();
-    set.add(signal);
-    let was_blocked = SigSet::thread_get_mask().is_ok_and(|mask| mask.contains(signal));
     let _ = raise(signal);
+    deliver(signal);
+}
+
+/// Stops this process and the rest of its group, as the terminal does. Returns after SIGCONT.
+pub(super) fn stop_with_group(signal: Signal) {
+    if signal == Signal::SIGSTOP {
+        let _ = killpg(getpgrp(), Signal::SIGTSTP);
+        let _ = raise(signal);
+        return;
+    }
+    // The signal is pending before the shell sees a stopped job, so an early SIGCONT cancels it.
+    let _ = raise(signal);
+    let _ = killpg(getpgrp(), signal);
+    deliver(signal);
+}
+
+/// Unblocks a pending signal for a moment.
+fn deliver(signal: Signal) {
+    let set = SigSet::from(signal);
+    let was_blocked = SigSet::thread_get_mask().is_ok_and(|mask| mask.contains(signal));
     let _ = set.thread_unblock();
     if was_blocked {
         let _ = set.thread_block();

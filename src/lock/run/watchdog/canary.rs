@@ -1,86 +1,104 @@
-//! `evermind lock canary`: a helper in the process group of `lock run` that records every signal. A
-//! signal that reaches the helper was sent to the whole group, so the command received it too.
-//! `lock run` forwards only the other signals to the command.
+//! `evermind lock canary`: a helper in the process group of the guard that records every signal. A
+//! signal that reaches both processes was sent to the whole group.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::net::UnixStream as StdStream;
-use std::process::{Child, ExitCode, Stdio};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::process::{ExitCode, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_process::exit::Failure;
 use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::SfdFlags;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::UnixStream;
+use signal_hook::consts::FORBIDDEN;
 
-use crate::lock::run::signals;
+use super::helper::Helper;
+use crate::lock::run::platform::{self, Platform};
 
-/// Time to wait until a signal sent to a process group has reached all its processes.
-const DELIVERY_TIME: Duration = Duration::from_millis(5);
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
+/// Time for a signal to reach all processes of a group. systemd signals them one by one.
+const DELIVERY_TIME: Duration = Duration::from_millis(25);
 
-/// A handle to the helper process that detects signals sent to the whole process group. Dropping it
-/// kills that process.
+/// A signal that the guard has received.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::lock) struct Received {
+    pub(in crate::lock) signal: Signal,
+    /// True if the signal was sent to the guard's whole process group.
+    pub(in crate::lock) is_for_group: bool,
+    /// True if the signal arrived before the command had started.
+    pub(in crate::lock) is_early: bool,
+}
+
+/// The guard's handle to the canary. Dropping it kills that process.
 pub(in crate::lock) struct Canary {
-    socket: UnixStream,
-    child: Child,
+    helper: Helper,
+    /// The unanswered queries, at most one for each signal.
+    pending: VecDeque<Received>,
 }
 
 impl Canary {
-    pub(in crate::lock) fn start() -> io::Result<Self> {
-        let (ours, theirs) = StdStream::pair()?;
-        let mut command = super::this_program("canary");
-        command
-            .stdin(Stdio::from(OwnedFd::from(theirs)))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .current_dir("/");
-        let child = command.spawn()?;
-        ours.set_nonblocking(true)?;
+    pub(in crate::lock) fn start(platform: Platform) -> io::Result<Self> {
+        let mut command = platform.this_program("canary")?;
+        command.stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self {
-            socket: UnixStream::from_std(ours)?,
-            child,
+            helper: Helper::start(command)?,
+            pending: VecDeque::new(),
         })
     }
 
-    /// Returns `true` if `signal` was sent to the whole process group since the last check for it.
-    pub(in crate::lock) async fn received(&mut self, signal: Signal) -> bool {
-        tokio::time::sleep(DELIVERY_TIME).await;
-        let query = async {
-            self.socket.write_u8(signal as u8).await?;
-            self.socket.read_u8().await
-        };
-        matches!(
-            tokio::time::timeout(RESPONSE_TIMEOUT, query).await,
-            Ok(Ok(1))
-        )
+    /// Asks whether the canary has received `signal` too. As in the kernel, a signal is merged with
+    /// an equal signal that is still pending.
+    pub(in crate::lock) fn ask(&mut self, signal: Signal, is_early: bool) {
+        if self.pending.iter().all(|query| query.signal != signal) {
+            let _ = self.helper.socket().write_all(&[signal as u8]);
+            self.pending.push_back(Received {
+                signal,
+                is_for_group: false,
+                is_early,
+            });
+        }
     }
-}
 
-impl Drop for Canary {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    /// Waits for the next answer. If the canary has died, no signal is for the group. Cancel safe.
+    pub(in crate::lock) async fn next(&mut self) -> Received {
+        let Some(mut received) = self.pending.front().copied() else {
+            return std::future::pending().await;
+        };
+        let mut answer = [0];
+        self.helper.read(&mut answer).await;
+        self.pending.pop_front();
+        received.is_for_group = answer == [1];
+        received
+    }
+
+    pub(in crate::lock) fn keep_running(&mut self) {
+        self.helper.keep_running();
     }
 }
 
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
-    super::set_name(c"evermind-canary");
-    let failed = |error: io::Error| Failure::new(format!("cannot read signals: {error}"));
-    let signals = signals::block(&SigSet::all(), SfdFlags::SFD_NONBLOCK).map_err(failed)?;
-    let socket = io::stdin().as_fd().try_clone_to_owned().map_err(failed)?;
-    let mut socket = StdStream::from(socket);
-    let mut pending = 0_u64;
-    let mut queried = [0];
-    while socket.read_exact(&mut queried).is_ok() {
-        while let Some(received) = signals::read(&signals) {
-            pending |= 1 << received.signal as u32;
-        }
-        let bit = 1_u64.checked_shl(u32::from(queried[0])).unwrap_or(0);
-        let response = u8::from(pending & bit != 0);
-        pending &= !bit;
-        socket.write_all(&[response]).map_err(failed)?;
-    }
+    platform::set_name(c"evermind-canary");
+    answer_queries().map_err(|error| Failure::new(format!("cannot record signals: {error}")))?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn answer_queries() -> io::Result<()> {
+    let mut flags = BTreeMap::new();
+    for signal in Signal::iterator().filter(|signal| !FORBIDDEN.contains(&(*signal as i32))) {
+        let flag = Arc::new(AtomicBool::new(false));
+        signal_hook::flag::register(signal as i32, Arc::clone(&flag))?;
+        flags.insert(signal as u8, flag);
+        // The guard's mask has kept the signal pending until now.
+        SigSet::from(signal).thread_unblock()?;
+    }
+    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut query = [0];
+    while socket.read_exact(&mut query).is_ok() {
+        std::thread::sleep(DELIVERY_TIME);
+        let flag = flags.get(&query[0]);
+        let was_received = flag.is_some_and(|flag| flag.swap(false, Ordering::SeqCst));
+        socket.write_all(&[was_received.into()])?;
+    }
+    Ok(())
 }

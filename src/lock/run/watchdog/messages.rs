@@ -5,7 +5,8 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
-use evermind_client::Moment;
+use nix::sys::signal::Signal;
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -13,47 +14,52 @@ use rustix::net::{
 use serde::{Deserialize, Serialize};
 
 use crate::lock::run::leftovers::Leftovers;
+use crate::lock::run::platform::Platform;
+use crate::lock::run::processes::Process;
+use crate::lock::run::schedule::KillSchedule;
 
-/// The times at which the command is terminated, unless the lock is extended first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::lock) struct KillSchedule {
-    /// The time to send SIGTERM, measured from system boot so that it is valid in any process.
-    term_at: Duration,
-    kill_at: Duration,
+/// The first message to the watchdog, sent right after the stdin file descriptor.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::lock) struct Start {
+    pub(in crate::lock) words: Vec<Vec<u8>>,
+    pub(in crate::lock) platform: Platform,
+    /// The process group from which the command takes the terminal.
+    pub(in crate::lock) terminal_from: Option<i32>,
+    /// The signals to block in the command.
+    pub(in crate::lock) blocked: Vec<i32>,
+    pub(in crate::lock) schedule: KillSchedule,
+    pub(in crate::lock) grace: Duration,
+    pub(in crate::lock) linger: Duration,
 }
 
-impl KillSchedule {
-    pub(in crate::lock) fn new(term_at: Moment, kill_at: Moment) -> Self {
-        Self {
-            term_at: term_at.since_boot(),
-            kill_at: kill_at.since_boot(),
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::lock) enum Exit {
+    Code(i32),
+    Signal(i32),
+}
+
+impl Exit {
+    pub(in crate::lock) fn signal(self) -> Option<Signal> {
+        match self {
+            Self::Code(_) => None,
+            Self::Signal(number) => Signal::try_from(number).ok(),
         }
-    }
-
-    pub(in crate::lock) fn term_at(self) -> Moment {
-        Moment::at_since_boot(self.term_at)
-    }
-
-    pub(in crate::lock) fn kill_at(self) -> Moment {
-        Moment::at_since_boot(self.kill_at)
     }
 }
 
 /// A message from `lock run` to its watchdog, the child process that starts and kills the command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::lock) enum Request {
-    /// Start the command. Always the first request, sent right after the stdin file descriptor.
-    Start {
-        words: Vec<Vec<u8>>,
-        /// The process group for the command to join. `None` keeps it in the watchdog's group.
-        group: Option<i32>,
-        blocked: Vec<i32>,
-        schedule: KillSchedule,
-    },
     /// Change when the command is killed: later if the lease was extended, sooner if it was lost.
     Reschedule(KillSchedule),
+    /// Signal the command, or the processes that it has left.
     Signal(i32),
+    /// Signal the command's own process group.
+    SignalGroup(i32),
+    /// Resume the command if it is stopped.
     Continue,
+    /// Terminate the processes that the command has left.
+    StopLingering,
 }
 
 /// A message to `lock run` from its watchdog, the child process that starts and kills the command.
@@ -67,10 +73,9 @@ pub(in crate::lock) enum Event {
     /// The lease was not extended in time: SIGTERM was sent to the command and its descendants.
     Terminating,
     /// The command exited, or was killed by a signal.
-    Exited {
-        code: Option<i32>,
-        signal: Option<i32>,
-    },
+    Exited(Exit),
+    /// These processes are still running a while after the command has exited.
+    Lingering(Vec<Process>),
     /// The final event: the command has exited or cannot be killed. Lists the processes it left.
     Done(Leftovers),
 }
@@ -111,7 +116,7 @@ pub(in crate::lock) fn send_descriptor(socket: impl AsFd, descriptor: impl AsFd)
         socket,
         &[IoSlice::new(b"\n")],
         &mut control,
-        SendFlags::NOSIGNAL,
+        SendFlags::empty(),
     )?;
     Ok(())
 }
@@ -124,19 +129,23 @@ pub(in crate::lock) fn receive_descriptor(socket: impl AsFd) -> io::Result<Owned
         socket,
         &mut [IoSliceMut::new(&mut byte)],
         &mut control,
-        RecvFlags::CMSG_CLOEXEC,
+        RecvFlags::empty(),
     )?;
-    control
+    let descriptor = control
         .drain()
         .find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
         })
-        .ok_or_else(|| io::Error::other("the message has no file descriptor"))
+        .ok_or_else(|| io::Error::other("the message has no file descriptor"))?;
+    fcntl_setfd(&descriptor, FdFlags::CLOEXEC)?;
+    Ok(descriptor)
 }
 
 #[cfg(test)]
 mod tests {
+    use evermind_client::Moment;
+
     use super::*;
 
     #[test]

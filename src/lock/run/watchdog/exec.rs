@@ -1,12 +1,16 @@
-//! `evermind lock exec`: sets a parent-death signal, then executes the command.
+//! `evermind lock exec`: prepares its own process, then executes the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
 use evermind_process::exit::{self, Failure};
+use nix::unistd::{Pid, getpgrp, getppid};
 
-use super::signals;
+use super::messages;
+use crate::lock::run::platform::Platform;
+use crate::lock::run::signals;
+use crate::lock::run::terminal::Terminal;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::lock) struct Args {
@@ -14,8 +18,14 @@ pub(in crate::lock) struct Args {
     #[arg(long)]
     parent: i32,
     /// Signal numbers to block in the command
-    #[arg(long, value_delimiter = ',', num_args = 0..)]
-    blocked: Vec<String>,
+    #[arg(long)]
+    blocked: Vec<i32>,
+    /// Process group from which the command takes the terminal
+    #[arg(long)]
+    terminal_from: Option<i32>,
+    /// Set no parent-death signal
+    #[arg(long)]
+    posix_only: bool,
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -24,13 +34,27 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::usage("no command given"));
     };
-    die_with(args.parent)?;
-    let blocked = args.blocked.iter().filter_map(|signal| signal.parse().ok());
+    let platform = if args.posix_only {
+        Platform::Posix
+    } else {
+        Platform::Linux
+    };
+    // The watchdog sends stdin once it is ready to supervise this process.
+    let stdin = messages::receive_descriptor(std::io::stdin()).map_err(|error| {
+        Failure::new(format!("cannot run the command: {error}")).code(exit::NOT_STARTED)
+    })?;
+    die_with(platform, args.parent)?;
+    if let Some(group) = args.terminal_from
+        && let Some(terminal) = Terminal::open()
+    {
+        terminal.pass(Pid::from_raw(group), getpgrp());
+    }
+    let blocked = args.blocked.iter().copied();
     let restored = signals::from_numbers(blocked).thread_set_mask();
     restored.map_err(|error| Failure::new(format!("cannot unblock signals: {error}")))?;
     // A setuid binary such as `sudo` loses the parent-death signal here. The watchdog lists the
     // processes that it cannot terminate.
-    let error = Command::new(program).args(arguments).exec();
+    let error = Command::new(program).args(arguments).stdin(stdin).exec();
     let failure = Failure::new(format!("cannot run {}: {error}", program.display()));
     Err(match error.kind() {
         std::io::ErrorKind::NotFound => failure
@@ -42,13 +66,14 @@ pub(in crate::lock) fn run(args: &Args) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Asks the kernel to kill this process when its parent dies.
-fn die_with(parent: i32) -> Result<(), Failure> {
-    use nix::sys::{prctl, signal::Signal};
+/// Fails if the parent has died. On Linux, its later death kills this process.
+fn die_with(platform: Platform, parent: i32) -> Result<(), Failure> {
     let failure = |why: String| Failure::new(format!("cannot run the command: {why}"));
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(|error| failure(error.to_string()))?;
+    platform
+        .die_with_parent()
+        .map_err(|error| failure(error.to_string()))?;
     // The parent may have died before the call above.
-    if nix::unistd::getppid().as_raw() != parent {
+    if getppid().as_raw() != parent {
         return Err(failure("the watchdog process has died".to_owned()));
     }
     Ok(())

@@ -1,0 +1,188 @@
+//! Makes the guard and its command look like one process to the shell: forwards signals, stops with
+//! the command, and lends it the terminal.
+
+use std::io::IsTerminal as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use evermind_process::say;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::{Pid, getpgrp};
+
+use super::platform::Platform;
+use super::process_table::{READ_TIMEOUT, is_stopped};
+use super::signals::{self, Signals};
+use super::terminal::Terminal;
+use super::watchdog::{Received, Request, Watchdog};
+
+pub(super) struct JobControl {
+    platform: Platform,
+    terminal: Option<Terminal>,
+    /// The command, while it runs.
+    command: Option<Pid>,
+    /// The signal with which this process stopped itself, until its SIGCONT has been read.
+    suspended_by: Option<Signal>,
+    /// True from the arrival of SIGCONT until it is handled. Stopping meanwhile would lose it.
+    has_sigcont: Arc<AtomicBool>,
+    /// The signal that stopped the command while `has_sigcont` was set.
+    deferred_stop: Option<Signal>,
+    /// The last signal that was sent to this process.
+    last_signal: Option<Signal>,
+    /// True if this process was suspended since the last renewal.
+    pub(super) was_suspended: bool,
+}
+
+impl JobControl {
+    pub(super) fn new(platform: Platform, signals: &Signals) -> Self {
+        Self {
+            platform,
+            terminal: Terminal::open(),
+            command: None,
+            suspended_by: None,
+            has_sigcont: Arc::clone(&signals.has_sigcont),
+            deferred_stop: None,
+            last_signal: None,
+            was_suspended: false,
+        }
+    }
+
+    /// Returns the group from which the command takes the terminal as it starts. Otherwise a job
+    /// with its own group gets the terminal when it first uses it.
+    pub(super) fn lender(&self) -> Option<Pid> {
+        let is_interactive = self.terminal.as_ref().is_some_and(Terminal::is_interactive);
+        (self.platform == Platform::Posix && is_interactive).then(getpgrp)
+    }
+
+    pub(super) fn on_start(&mut self, command: Pid) {
+        self.command = Some(command);
+    }
+
+    /// Takes the terminal back. Returns `true` if the command died of a key such as Ctrl-C that the
+    /// caller has missed, because the job had the terminal.
+    pub(super) fn on_exit(&mut self, signal: Option<Signal>) -> bool {
+        let had_terminal = self.reclaim_terminal();
+        self.command = None;
+        let is_key = matches!(signal, Some(Signal::SIGINT | Signal::SIGQUIT));
+        had_terminal && is_key && signal != self.last_signal
+    }
+
+    /// Forwards a signal, unless it has already reached the command.
+    pub(super) fn on_signal(&mut self, received: Received, watchdog: &Watchdog) {
+        let signal = received.signal;
+        self.last_signal = Some(signal);
+        if signal == Signal::SIGCONT {
+            self.on_sigcont(received, watchdog);
+        } else if !signals::stops(signal) {
+            self.forward(received, watchdog);
+        } else if self.suspended_by.is_some() {
+            // The signal belongs to the suspension that has just ended.
+        } else if needs_terminal(signal) && self.reclaim_terminal() {
+            // Another process of the caller's pipeline needs the terminal.
+            let _ = killpg(getpgrp(), Signal::SIGCONT);
+        } else {
+            self.forward(received, watchdog);
+            // No event reports that the processes left by the command have stopped.
+            let is_lingering = self.command.is_none() && !received.is_early;
+            if is_lingering && self.has_shell() && !self.has_sigcont.load(Ordering::SeqCst) {
+                self.was_suspended = true;
+                signals::take_default_action(signal);
+            }
+        }
+    }
+
+    fn on_sigcont(&mut self, received: Received, watchdog: &Watchdog) {
+        self.has_sigcont.store(false, Ordering::SeqCst);
+        let has_resumed_job = self
+            .suspended_by
+            .take()
+            .is_some_and(|stop| !needs_terminal(stop));
+        let is_forwarded = !has_resumed_job && self.forward(received, watchdog);
+        if let Some(stop) = self.deferred_stop.take().filter(|_| !is_forwarded) {
+            self.on_stop(stop, watchdog);
+        }
+    }
+
+    /// Returns `false` if the signal has already reached the command.
+    fn forward(&self, received: Received, watchdog: &Watchdog) -> bool {
+        let signal = received.signal;
+        if !received.is_for_group || received.is_early {
+            watchdog.request(&Request::Signal(signal as i32));
+            // A stopped process handles a signal only after SIGCONT, which a shell sends itself.
+            if !self.has_shell() && signals::terminates(signal) {
+                watchdog.request(&Request::Continue);
+            }
+        } else if self.platform == Platform::Posix {
+            watchdog.request(&Request::SignalGroup(signal as i32));
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Suspends this process after the command was suspended (Ctrl-Z), so that the shell regains
+    /// the terminal. Unless they are resumed, the job is killed just before the lease expires.
+    pub(super) fn on_stop(&mut self, signal: Signal, watchdog: &Watchdog) {
+        if needs_terminal(signal) && self.lend_terminal() {
+            watchdog.request(&Request::Continue);
+            return;
+        }
+        // Without a shell the command was stopped on purpose: the lock stays held.
+        let has_resumed = |pid| is_stopped(self.platform, pid, READ_TIMEOUT) == Some(false);
+        if !self.has_shell() || self.command.is_none_or(has_resumed) {
+            return;
+        }
+        if self.has_sigcont.load(Ordering::SeqCst) {
+            self.deferred_stop = Some(signal);
+            return;
+        }
+        let had_terminal = self.reclaim_terminal();
+        if std::io::stderr().is_terminal() {
+            say!("evermind: stopped; the lock is not extended until the command resumes");
+        }
+        if had_terminal || (self.platform == Platform::Posix && needs_terminal(signal)) {
+            signals::stop_with_group(signal);
+        } else {
+            signals::take_default_action(signal);
+        }
+        (self.suspended_by, self.was_suspended) = (Some(signal), true);
+        if had_terminal {
+            self.lend_terminal();
+        }
+        // An orphaned process group does not stop. A job that needs the terminal would then be
+        // resumed and stopped in a loop, so it waits for a real SIGCONT.
+        if !needs_terminal(signal) {
+            watchdog.request(&Request::Continue);
+        }
+    }
+
+    /// Returns `true` if a shell may be there to resume this process.
+    fn has_shell(&self) -> bool {
+        self.terminal.is_some() && Pid::this().as_raw() != 1
+    }
+
+    fn lend_terminal(&self) -> bool {
+        self.borrower()
+            .is_some_and(|(terminal, job)| terminal.pass(getpgrp(), job))
+    }
+
+    fn reclaim_terminal(&self) -> bool {
+        self.borrower()
+            .is_some_and(|(terminal, job)| terminal.pass(job, getpgrp()))
+    }
+
+    /// Returns the terminal and the job's process group, if the job has a group of its own.
+    fn borrower(&self) -> Option<(&Terminal, Pid)> {
+        let job = self.command.filter(|_| self.platform == Platform::Posix);
+        self.terminal.as_ref().zip(job)
+    }
+}
+
+impl Drop for JobControl {
+    fn drop(&mut self) {
+        self.reclaim_terminal();
+    }
+}
+
+fn needs_terminal(signal: Signal) -> bool {
+    matches!(signal, Signal::SIGTTIN | Signal::SIGTTOU)
+}

@@ -1,0 +1,67 @@
+//! The result of a job, and the exit status that follows from it.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use evermind_client::Moment;
+use evermind_process::exit::{self, Failure};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::getpgrp;
+
+use super::leftovers::Leftovers;
+use super::signals;
+use super::watchdog::Exit;
+
+#[derive(Debug, Default)]
+pub(super) struct RunOutcome {
+    /// The command's exit status, or `None` if the command could not be terminated.
+    pub(super) exit: Option<Exit>,
+    /// True if the command died of a key such as Ctrl-C that did not reach the caller.
+    pub(super) has_caller_missed_key: bool,
+    /// The time until which the lock is certainly held. Set only if the command finished normally.
+    pub(super) held_until: Option<Moment>,
+    /// The reason why the lock was lost while the command ran, or `None` if it was not lost.
+    pub(super) lost: Option<String>,
+    pub(super) leftovers: Leftovers,
+}
+
+impl RunOutcome {
+    /// Returns the command's status, or fails if the job was cut short.
+    pub(super) fn conclude(
+        self,
+        noun: &str,
+        linger: Duration,
+        is_left_held: bool,
+    ) -> Result<ExitCode, Failure> {
+        self.leftovers.warn();
+        if let Some(why) = self.lost {
+            return Err(Failure::new(format!("the {noun} was lost: {why}"))
+                .hint("the command's last changes may be incomplete, and another client may hold the lock now")
+                .code(exit::LOST));
+        }
+        let is_cut_short = !self.leftovers.terminated.is_empty() && !linger.is_zero();
+        let code = match self.exit {
+            // A script must not continue as if the lock were free.
+            Some(Exit::Code(0)) if is_left_held => exit::UNAVAILABLE.into(),
+            Some(Exit::Code(0)) if is_cut_short => {
+                return Err(
+                    Failure::new("the command's background processes did not finish")
+                        .hint("raise --linger, or pass --linger 0 if their work is not needed"),
+                );
+            }
+            Some(Exit::Code(code)) => code,
+            Some(Exit::Signal(number)) => match Signal::try_from(number) {
+                Ok(signal) => {
+                    if self.has_caller_missed_key {
+                        let _ = killpg(getpgrp(), signal);
+                    }
+                    return Ok(signals::die_of(signal));
+                }
+                // A real-time signal.
+                Err(_) => 128 + number,
+            },
+            None => exit::OTHER.into(),
+        };
+        Ok(ExitCode::from(u8::try_from(code).unwrap_or(exit::OTHER)))
+    }
+}

@@ -1,0 +1,221 @@
+//! The watchdog's decisions: when to wait for the job, to terminate it, and to kill it.
+
+use std::time::Duration;
+
+use evermind_client::Moment;
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+
+use super::link::Link;
+use super::messages::{Event, Request, Start};
+use super::running::RunningJob;
+use crate::lock::run::leftovers::Leftovers;
+use crate::lock::run::members::{KILL_TIMEOUT, are_unkillable};
+use crate::lock::run::process_table::{ProcessStat, READ_TIMEOUT};
+use crate::lock::run::processes::Process;
+use crate::lock::run::schedule::{KillSchedule, SHORT_GRACE};
+
+/// Maximum sleep between lease checks. A system suspend pauses the poll(2) timeout, but not leases.
+const TICK: Duration = Duration::from_millis(200);
+/// Poll interval while the job is ending; no event reports that a process group is empty.
+const TICK_AT_THE_END: Duration = Duration::from_millis(10);
+/// Maximum interval between two lists of the processes that the command has left.
+const LIST_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Time after the command's exit at which the guard learns of the processes that are left.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+enum Phase {
+    /// The command runs.
+    Running,
+    /// The command has exited, and the processes that it left may finish.
+    Lingering { since: Moment, is_reported: bool },
+    /// SIGTERM was sent.
+    Terminating { since: Moment },
+    /// SIGKILL was sent.
+    Killing { since: Moment },
+}
+
+pub(super) struct Supervisor {
+    job: RunningJob,
+    schedule: KillSchedule,
+    grace: Duration,
+    linger: Duration,
+    phase: Phase,
+    /// True if the guard has died or the lock is lost. Then daemons are terminated too.
+    is_lost: bool,
+    next_list_at: Moment,
+    leftovers: Leftovers,
+}
+
+impl Supervisor {
+    pub(super) fn new(start: &Start, command: Pid, session: Pid) -> Self {
+        Self {
+            job: RunningJob::new(start.platform, command, session),
+            schedule: start.schedule,
+            grace: start.grace,
+            linger: start.linger,
+            phase: Phase::Running,
+            is_lost: false,
+            next_list_at: Moment::now(),
+            leftovers: Leftovers::default(),
+        }
+    }
+
+    /// Handles requests and sends the signals that are due. Returns a value once the job has ended.
+    pub(super) fn step(&mut self, link: &mut Link) -> Option<Leftovers> {
+        for request in link.requests() {
+            self.handle(&request);
+        }
+        if !link.is_open && !self.is_lost {
+            self.schedule = self.schedule.cut_short(self.grace.max(SHORT_GRACE));
+        }
+        let is_gone = self.job.reap(link, self.timeout());
+        if !self.is_lost && Moment::now() >= self.schedule.term_at() {
+            self.lose();
+            link.report(&Event::Terminating);
+        }
+        (is_gone || self.advance(link)).then(|| std::mem::take(&mut self.leftovers))
+    }
+
+    pub(super) fn time_to_next_step(&self) -> Duration {
+        match self.phase {
+            Phase::Running => TICK.min(self.schedule.term_at().left()),
+            Phase::Killing { .. } => TICK_AT_THE_END,
+            _ => TICK_AT_THE_END.min(self.schedule.kill_at().left()),
+        }
+    }
+
+    /// Returns a time limit for reading the process table that cannot delay SIGKILL.
+    fn timeout(&self) -> Duration {
+        READ_TIMEOUT.min(self.schedule.kill_at().left() / 2)
+    }
+
+    fn handle(&mut self, request: &Request) {
+        let timeout = self.timeout();
+        match *request {
+            // A lost lock stays lost, but the kill time may move earlier.
+            Request::Reschedule(schedule) => {
+                if !self.is_lost || schedule.kill_at() < self.schedule.kill_at() {
+                    self.schedule = schedule;
+                }
+            }
+            // Only SIGKILL may follow: SIGCONT would let the job work without the lock.
+            _ if timeout.is_zero() => {}
+            Request::Signal(signal) => {
+                if let Ok(signal) = Signal::try_from(signal) {
+                    self.job.signal(signal, timeout);
+                }
+            }
+            Request::SignalGroup(signal) => {
+                if let Ok(signal) = Signal::try_from(signal) {
+                    self.job.signal_group(signal, timeout);
+                }
+            }
+            Request::Continue => self.job.resume(timeout),
+            Request::StopLingering => self.linger = Duration::ZERO,
+        }
+    }
+
+    /// Sends SIGTERM to the processes that have not had it, unless SIGKILL is already due.
+    fn lose(&mut self) {
+        self.is_lost = true;
+        if !self.timeout().is_zero() {
+            let targets = match self.phase {
+                Phase::Running | Phase::Lingering { .. } => self.job.members.list(self.timeout()),
+                _ => self.job.list(self.timeout()).1,
+            };
+            self.job.terminate(&targets);
+        }
+        self.phase = Phase::Terminating {
+            since: Moment::now(),
+        };
+    }
+
+    /// Returns `true` if only daemons, or processes that cannot be killed, are left.
+    fn advance(&mut self, link: &mut Link) -> bool {
+        let now = Moment::now();
+        match self.phase {
+            Phase::Running if self.job.has_command_exited => {
+                self.phase = Phase::Lingering {
+                    since: now,
+                    is_reported: false,
+                };
+            }
+            Phase::Lingering { since, .. } if now >= since.plus(self.linger) => {
+                let (left, _) = self.job.list(self.timeout());
+                self.job.terminate(&left);
+                self.leftovers.terminated = names(left);
+                (self.phase, self.next_list_at) = (Phase::Terminating { since: now }, now);
+            }
+            Phase::Lingering {
+                since,
+                is_reported: false,
+            } if now >= since.plus(REPORT_AFTER) => {
+                link.report(&Event::Lingering(names(self.job.list(self.timeout()).0)));
+                self.phase = Phase::Lingering {
+                    since,
+                    is_reported: true,
+                };
+            }
+            Phase::Terminating { since } if now >= self.kill_at(since) => {
+                self.leftovers.killed = names(self.kill());
+                self.phase = Phase::Killing { since: now };
+            }
+            Phase::Lingering { since, .. } | Phase::Terminating { since }
+                if now >= self.next_list_at =>
+            {
+                let has_ended = self.are_only_daemons_left();
+                let interval = (now.since(since) / 2).clamp(TICK_AT_THE_END, LIST_INTERVAL_MAX);
+                self.next_list_at = Moment::now().plus(interval);
+                return has_ended;
+            }
+            Phase::Killing { since } => {
+                let left = self.kill();
+                if are_unkillable(&left) || now >= since.plus(KILL_TIMEOUT) {
+                    self.leftovers.set_stuck(names(left));
+                    return true;
+                }
+                return left.is_empty() && !self.is_lost && self.are_only_daemons_left();
+            }
+            _ => {}
+        }
+        false
+    }
+
+    fn kill_at(&self, terminated_at: Moment) -> Moment {
+        if self.is_lost {
+            self.schedule.kill_at()
+        } else {
+            terminated_at.plus(self.grace)
+        }
+    }
+
+    /// Sends SIGKILL, and returns its targets. Daemons are spared while the lock is held.
+    fn kill(&mut self) -> Vec<ProcessStat> {
+        if self.is_lost {
+            return self.job.kill();
+        }
+        let (left, _) = self.job.list(self.timeout());
+        self.job.members.signal(&left, Signal::SIGKILL);
+        left
+    }
+
+    /// Returns `true`, and records the daemons, if nothing else is left and they may keep running.
+    fn are_only_daemons_left(&mut self) -> bool {
+        let (left, daemons) = self.job.list(self.timeout());
+        if self.is_lost || daemons.is_empty() || !left.is_empty() {
+            return false;
+        }
+        // A list misses a process that is started while the list is read.
+        if !self.job.list(self.timeout()).0.is_empty() {
+            return false;
+        }
+        self.leftovers.daemons = names(daemons);
+        true
+    }
+}
+
+fn names(stats: Vec<ProcessStat>) -> Vec<Process> {
+    stats.into_iter().map(|stat| stat.process).collect()
+}
