@@ -14,6 +14,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
+const UNAVAILABLE: i32 = 69;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
 
@@ -168,7 +169,7 @@ fn the_command_does_not_start_when_the_lease_is_about_to_expire() {
     let directory = tempfile::tempdir().unwrap();
     let made = directory.path().join("made");
     node.run(&["--lease", "1s", "--", "touch", made.to_str().unwrap()])
-        .failed(NOT_ACQUIRED, "the lock was lost before the command started");
+        .failed(UNAVAILABLE, "the lock was lost before the command started");
     assert!(!made.exists());
     // An extend that is still in flight has its own connection, and may arrive after the release.
     let mut paths = node.paths();
@@ -300,6 +301,6 @@ fn a_reader_that_is_terminated_names_the_writer() {
 fn a_refused_adoption_does_not_release_the_lock() {
     let node = Node::new(|_, _| Some((409, json!({ "code": "uuid_in_use", "message": "other" }))));
     let ended = node.run(&["--uuid", "u", "--adopt", "--", "true"]);
-    ended.failed(NOT_ACQUIRED, "--max-hold");
+    ended.failed(1, "--max-hold");
     assert_eq!(node.paths(), ["acquire"]);
 }
