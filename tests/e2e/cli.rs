@@ -17,6 +17,7 @@ mod removed;
 mod scripted_node;
 mod session_run;
 mod streams;
+#[cfg(target_os = "linux")]
 mod terminal;
 #[cfg(target_os = "linux")]
 mod top;

@@ -1,8 +1,11 @@
 //! `evermind lock run` against a scripted node.
 
+mod in_scripts;
 mod in_session;
+mod job;
 #[cfg(target_os = "linux")]
 mod other_user;
+mod supervision;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

@@ -1,25 +1,45 @@
-//! `evermind lock run` behaves like `env` at a terminal and under signals.
+//! `evermind lock run` behaves like `env` at a terminal and under signals, and runs shell jobs like
+//! `flock`. `EVERMIND_ROWS=Ctrl-Z` runs only the cases with this text in their names.
 
 use crate::harness::TestCluster;
 use crate::harness::process::EVERMIND;
-use crate::harness::terminal::{Runner, measure};
+use crate::harness::terminal::{Excuses, Reference, Runner, measure};
 
-/// Cases in which `lock run` is expected to differ from `env`, with the reason.
-const EXCUSES: &[(&str, &str)] = &[];
-
-/// `EVERMIND_ROWS=Ctrl-Z` runs only the cases with this text in their names.
 #[test]
 fn lock_run_behaves_like_env() {
+    let own_group = (
+        "group, session and terminal are the caller's",
+        "without a subreaper, the job needs a process group of its own",
+    );
+    compare(Reference::Env, vec![own_group]);
+}
+
+#[test]
+fn shell_jobs_behave_as_under_flock() {
+    compare(Reference::Flock, Vec::new());
+}
+
+/// Compares `lock run` with `reference`, with and without the features of Linux.
+fn compare(reference: Reference, posix_excuses: Excuses) {
     let cluster = TestCluster::start();
-    let runner = Runner {
-        prefix: format!("{} lock run {{key}} --lease 5s --", EVERMIND.display()),
+    let runner = |key_and_flags: &str, excuses| Runner {
+        prefix: format!(
+            "{} lock run {key_and_flags} --lease 5s --",
+            EVERMIND.display()
+        ),
         env: vec![
             ("EVERMIND_BASE_URL".to_owned(), cluster.urls()),
             ("EVERMIND_API_KEY".to_owned(), cluster.api_key.clone()),
         ],
+        excuses,
     };
+    let runners = [
+        runner("{key}", Vec::new()),
+        runner("posix-{key} --posix-only", posix_excuses),
+    ];
     let filter = std::env::var("EVERMIND_ROWS").unwrap_or_default();
-    let table = measure(&runner, &filter, EXCUSES);
-    println!("{table}");
-    assert!(table.surprises().is_empty(), "\n{table}");
+    let [linux, posix] = measure(reference, &runners, &filter);
+    println!("Linux:\n{linux}\nPOSIX only:\n{posix}");
+    assert!(linux.surprises().is_empty(), "{:#?}", linux.surprises());
+    assert!(posix.surprises().is_empty(), "{:#?}", posix.surprises());
 }

@@ -1,5 +1,6 @@
-//! Compares a wrapper command's terminal and signal behaviour with the behaviour of `env`.
+//! Compares a wrapper command's terminal and signal behaviour with `env` or `flock`.
 
+mod job_rows;
 mod pty;
 mod script;
 mod script_rows;
@@ -18,7 +19,7 @@ use nix::unistd::mkfifo;
 use super::process::stripped;
 
 /// The number of parallel rows. They mostly wait.
-const AT_ONCE: usize = 4;
+const AT_ONCE: usize = 8;
 
 /// The actions of a row: input for an interactive shell, or a script without a terminal.
 #[derive(Debug, Clone, Copy)]
@@ -58,17 +59,41 @@ pub struct Runner {
     pub prefix: String,
     /// The environment variables that the command needs.
     pub env: Vec<(String, String)>,
+    pub excuses: Excuses,
 }
 
-impl Runner {
-    /// The reference: `env`.
-    pub fn env_command() -> Self {
-        Self {
-            prefix: "env".to_owned(),
+/// The names of the rows in which a runner cannot behave like the reference, with the reasons.
+pub type Excuses = Vec<(&'static str, &'static str)>;
+
+/// The wrapper whose behaviour is expected. Each has its own rows.
+#[derive(Debug, Clone, Copy)]
+pub enum Reference {
+    Env,
+    Flock,
+}
+
+impl Reference {
+    fn runner(self) -> Runner {
+        let prefix = match self {
+            Self::Env => "env",
+            Self::Flock => "flock {key}",
+        };
+        Runner {
+            prefix: prefix.to_owned(),
             env: Vec::new(),
+            excuses: Vec::new(),
         }
     }
 
+    fn rows(self) -> Vec<Row> {
+        match self {
+            Self::Env => [terminal_rows::ROWS, script_rows::ROWS].concat(),
+            Self::Flock => job_rows::ROWS.to_vec(),
+        }
+    }
+}
+
+impl Runner {
     /// A shell in this directory, with the prefix in `$RUN`.
     fn command(&self, program: &str, arguments: &[&str], dir: &Path, key: &str) -> Command {
         let mut command = stripped(Command::new(program));
@@ -90,7 +115,7 @@ pub struct Measured {
     pub name: &'static str,
     pub expected: String,
     pub observed: String,
-    /// The reason why this runner is expected to differ from `env` in this row.
+    /// The reason why this runner is expected to differ from the reference in this row.
     pub excuse: Option<&'static str>,
 }
 
@@ -105,7 +130,7 @@ impl Measured {
 pub struct Table(pub Vec<Measured>);
 
 impl Table {
-    /// The rows that differ from `env` unexpectedly, or were expected to differ but do not.
+    /// The rows that differ from the reference unexpectedly, or were expected to differ but do not.
     pub fn surprises(&self) -> Vec<&Measured> {
         let rows = self.0.iter();
         rows.filter(|row| row.holds() == row.excuse.is_some())
@@ -117,7 +142,7 @@ impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for row in &self.0 {
             let mark = match (row.holds(), row.excuse) {
-                (true, _) => "as env",
+                (true, _) => "same",
                 (false, Some(_)) => "cannot",
                 (false, None) => "DIFFERS",
             };
@@ -133,25 +158,21 @@ impl fmt::Display for Table {
     }
 }
 
-fn all_rows() -> impl Iterator<Item = &'static Row> {
-    terminal_rows::ROWS.iter().chain(script_rows::ROWS)
-}
-
-/// The names of all rows.
-pub fn names() -> Vec<&'static str> {
-    all_rows().map(|row| row.name).collect()
-}
-
-/// Runs the rows whose names contain `filter`, once with `env` and once with the runner. `excuses`
-/// lists the rows in which the runner cannot behave like `env`, with reasons.
-pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) -> Table {
-    for (name, _) in excuses {
+/// Runs the rows whose names contain `filter`, with the reference and with each runner.
+pub fn measure<const N: usize>(
+    reference: Reference,
+    runners: &[Runner; N],
+    filter: &str,
+) -> [Table; N] {
+    let rows = reference.rows();
+    for (name, _) in runners.iter().flat_map(|runner| &runner.excuses) {
         assert!(
-            names().contains(name),
+            rows.iter().any(|row| row.name == *name),
             "an expected difference names an unknown row: {name}"
         );
     }
-    let rows: Vec<(usize, &Row)> = all_rows()
+    let rows: Vec<(usize, &Row)> = rows
+        .iter()
         .enumerate()
         .filter(|(_, row)| row.name.contains(filter))
         .collect();
@@ -164,13 +185,16 @@ pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) 
                         return;
                     };
                     let key = format!("row-{index}");
-                    let excuse = excuses.iter().find(|(name, _)| *name == row.name);
-                    let measured = Measured {
-                        name: row.name,
-                        expected: play(row, &Runner::env_command(), &key),
-                        observed: play(row, runner, &key),
-                        excuse: excuse.map(|(_, why)| *why),
-                    };
+                    let expected = play(row, &reference.runner(), &key);
+                    let measured = runners.each_ref().map(|runner| {
+                        let excuse = runner.excuses.iter().find(|(name, _)| *name == row.name);
+                        Measured {
+                            name: row.name,
+                            expected: expected.clone(),
+                            observed: play(row, runner, &key),
+                            excuse: excuse.map(|(_, why)| *why),
+                        }
+                    });
                     done.lock().unwrap().push((*index, measured));
                 }
             });
@@ -178,7 +202,7 @@ pub fn measure(runner: &Runner, filter: &str, excuses: &[(&str, &'static str)]) 
     });
     let mut done = done.into_inner().unwrap();
     done.sort_by_key(|(index, _)| *index);
-    Table(done.into_iter().map(|(_, measured)| measured).collect())
+    std::array::from_fn(|runner| Table(done.iter().map(|(_, row)| row[runner].clone()).collect()))
 }
 
 /// Runs a row and returns its output as one line.

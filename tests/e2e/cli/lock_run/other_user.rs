@@ -134,8 +134,10 @@ fn a_process_of_another_user_is_listed_when_the_lock_is_lost() {
         })
     });
     let bin = Bin::new();
-    let running = bin.run(&node);
+    let mut running = bin.run(&node);
     bin.await_named(running.as_root);
+    running.guard.wait().unwrap();
+    assert!(!node.paths().contains(&"release".to_owned()));
 }
 
 #[test]

@@ -29,6 +29,12 @@ start() { env --default-signal=INT,QUIT "$@" & run=$!; }
 stopped() { until [ -n "$(jobs -s)" ]; do sleep 0.05; done; }
 # Sleeps for 50 ms without starting a process: a shell can lose a signal while it forks.
 nap() { read -t 0.05 <>never; }
+# Runs a bash script under the wrapper, and says its exit code.
+job() { $RUN bash -c ". ./lib.sh; $1"; say rc=$?; }
+# Says the output of the next holder of the lock.
+next() { say $($RUN "$@"); }
+# A program that records its signals, and needs a while to clean up after the first one.
+tool() { trap 'echo signal >>out' INT TERM; echo $BASHPID >pid; until [ -s out ]; do nap; done; nap; nap; nap; nap; echo clean >>out; }
 # A command that writes its number and sleeps. It is not in the state S before it runs `sleep`.
 SLEEPER='echo $$ >pid; exec sleep 200'
 "#;

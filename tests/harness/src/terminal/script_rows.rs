@@ -3,7 +3,7 @@
 use super::Play::Script;
 use super::Row;
 
-const fn script(name: &'static str, text: &'static str) -> Row {
+pub(super) const fn script(name: &'static str, text: &'static str) -> Row {
     Row {
         name,
         play: Script(text),

@@ -9,12 +9,12 @@ use super::Play::Terminal;
 use super::Row;
 use super::Step::{Elsewhere, HangUp, Key, Resize, See, State, Type};
 
-const CTRL_C: u8 = 0x03;
+pub(super) const CTRL_C: u8 = 0x03;
 const CTRL_D: u8 = 0x04;
-const CTRL_Z: u8 = 0x1a;
+pub(super) const CTRL_Z: u8 = 0x1a;
 const CTRL_BACKSLASH: u8 = 0x1c;
 
-const fn terminal(name: &'static str, steps: &'static [super::Step]) -> Row {
+pub(super) const fn terminal(name: &'static str, steps: &'static [super::Step]) -> Row {
     Row {
         name,
         play: Terminal(steps),

@@ -1,0 +1,118 @@
+//! A bash script under `evermind lock run`. Needs nothing that macOS lacks.
+
+use std::fs;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::thread;
+use std::time::UNIX_EPOCH;
+
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+use super::ENDS_WITHIN;
+use crate::cli::scripted_node::{Answers, Node};
+use crate::harness::command::Running;
+use crate::harness::process::evermind;
+use crate::harness::until;
+
+/// `work NAME` writes its process id to `NAME.pid`, and then appends to `NAME` for at most a minute
+/// or until the file `stop` exists. It survives SIGTERM, and records it in `NAME.term`.
+const LIBRARY: &str = r#"
+work() {
+  bash -c 'trap "echo >>$0.term" TERM; echo >>$0; echo $$ >$0.pid
+    until [ -e stop ] || ((SECONDS > 60)); do echo >>$0; sleep 0.05; done' $1 2>/dev/null
+}
+ready() { until [ -s $1.pid ]; do sleep 0.02; done; }
+echo $PPID >watchdog.pid
+echo $$ >command.pid
+"#;
+
+pub(super) struct Job {
+    pub(super) node: Node,
+    dir: TempDir,
+}
+
+impl Job {
+    /// Runs `script` and `check` twice at once: with and without the features of Linux. `lock run`
+    /// leads a process group.
+    pub(super) fn test(
+        answers: Answers,
+        flags: &str,
+        script: &str,
+        check: impl Fn(&Self, Running) + Sync,
+    ) {
+        thread::scope(|scope| {
+            for platform in [None, Some("--posix-only")] {
+                let job = Self {
+                    node: Node::new(answers),
+                    dir: tempfile::tempdir().unwrap(),
+                };
+                let mut command = evermind();
+                command
+                    .args([
+                        "lock",
+                        "run",
+                        "k",
+                        "--api-key",
+                        "evk",
+                        "--url",
+                        &job.node.url,
+                    ])
+                    .args(flags.split(' ').chain(platform))
+                    .args(["--", "bash", "-c", &format!("{LIBRARY}{script}")])
+                    .current_dir(&job.dir)
+                    .process_group(0);
+                let check = &check;
+                thread::Builder::new()
+                    .name(platform.unwrap_or("default").to_owned())
+                    .spawn_scoped(scope, move || check(&job, Running::start(command)))
+                    .unwrap();
+            }
+        });
+    }
+
+    /// Waits for the process to start.
+    pub(super) fn pid(&self, name: &str) -> Pid {
+        let read = || self.read(&format!("{name}.pid")).trim().parse().ok();
+        Pid::from_raw(until(name, ENDS_WITHIN, read))
+    }
+
+    pub(super) fn has_exited(&self, name: &str) -> bool {
+        let pid = self.pid(name).to_string();
+        let ps = Command::new("ps")
+            .args(["-o", "stat=", "-p", &pid])
+            .output();
+        matches!(ps.unwrap().stdout.trim_ascii(), [] | [b'Z', ..])
+    }
+
+    pub(super) fn await_exit(&self, name: &str) {
+        until(name, ENDS_WITHIN, || self.has_exited(name).then_some(()));
+    }
+
+    pub(super) fn sigterm_count(&self, name: &str) -> usize {
+        self.read(&format!("{name}.term")).len()
+    }
+
+    pub(super) fn stop_work(&self) {
+        fs::write(self.dir.path().join("stop"), "").unwrap();
+    }
+
+    /// Returns the time from the acquire to the last write of a file.
+    pub(super) fn last_write_ms(&self, file: &str) -> u128 {
+        let metadata = fs::metadata(self.dir.path().join(file)).unwrap();
+        let written = metadata.modified().unwrap().duration_since(UNIX_EPOCH);
+        written.unwrap().as_millis() - self.node.first_ms.lock().unwrap().unwrap()
+    }
+
+    pub(super) fn count(&self, path: &str) -> usize {
+        self.node
+            .paths()
+            .iter()
+            .filter(|seen| *seen == path)
+            .count()
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.dir.path().join(file)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,143 @@
+//! The processes of a job finish under the lock, and never outlive its lease.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::thread;
+
+use nix::sys::signal::Signal::{SIGKILL, SIGSTOP, SIGTERM};
+use nix::sys::signal::{kill, killpg};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use super::job::Job;
+use super::{ENDS_WITHIN, LOST};
+use crate::cli::scripted_node::{extended, obliging};
+use crate::harness::until;
+
+fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
+    match path {
+        "/lock/extend" => Some(extended(3_000)),
+        _ => obliging(path, body),
+    }
+}
+
+fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
+    obliging(path, body).filter(|_| path != "/lock/extend")
+}
+
+#[test]
+fn no_process_outlives_the_lease() {
+    const SCRIPT: &str = "work child & (work orphan &); set -m; work group & wait";
+    const NAMES: [&str; 3] = ["child", "orphan", "group"];
+    let faults: [fn(Pid, Pid) -> nix::Result<()>; 5] = [
+        |guard, _| kill(guard, SIGKILL),
+        |guard, _| killpg(guard, SIGKILL),
+        |guard, _| killpg(guard, SIGSTOP),
+        |_, watchdog| kill(watchdog, SIGKILL),
+        |_, watchdog| kill(watchdog, SIGSTOP),
+    ];
+    thread::scope(|scope| {
+        for (index, fault) in faults.into_iter().enumerate() {
+            scope.spawn(move || {
+                Job::test(never_extends, "--lease 5s", SCRIPT, |job, guard| {
+                    for name in NAMES {
+                        job.pid(name);
+                    }
+                    fault(
+                        Pid::from_raw(guard.pid().cast_signed()),
+                        job.pid("watchdog"),
+                    )
+                    .unwrap();
+                    // The job's stdout closes when its last process has exited.
+                    guard.line(ENDS_WITHIN);
+                    for name in NAMES {
+                        job.await_exit(name);
+                        let last_ms = job.last_write_ms(name);
+                        assert!(
+                            last_ms < 5_000,
+                            "fault {index}: {name} wrote at {last_ms} ms"
+                        );
+                    }
+                });
+            });
+        }
+    });
+}
+
+#[test]
+fn a_background_process_gets_the_grace_period_before_the_lease_expires() {
+    let flags = "--lease 3s --grace 1s --linger forever";
+    Job::test(never_extends, flags, "work a &", |job, guard| {
+        guard
+            .end(ENDS_WITHIN)
+            .failed(LOST, "killed processes that did not exit");
+        assert!(job.has_exited("a"));
+        assert_eq!(job.sigterm_count("a"), 1);
+        assert!(job.last_write_ms("a") < 3_000);
+    });
+}
+
+#[test]
+fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
+    let answers = |path: &str, body: &Value| {
+        if path != "/lock/acquire" {
+            return Some((404, json!({ "code": "lock_not_found", "message": "gone" })));
+        }
+        // The first extension is due after about 1 s.
+        let (status, mut grant) = obliging(path, body)?;
+        grant["expiresIn"] = 41_500.into();
+        Some((status, grant))
+    };
+    Job::test(answers, "--lease 1m --grace 20s", "work a", |job, guard| {
+        guard.end(ENDS_WITHIN).failed(LOST, "gone");
+        let grace_ms = job.last_write_ms("a") - job.last_write_ms("a.term");
+        assert!((3_000..6_000).contains(&grace_ms), "{grace_ms}");
+    });
+}
+
+#[test]
+fn the_lock_is_extended_until_background_processes_have_exited() {
+    Job::test(healthy, "--lease 3s", "work a & exit 7", |job, guard| {
+        job.await_exit("command");
+        let before = job.count("extend");
+        until("an extension", ENDS_WITHIN, || {
+            (job.count("extend") > before).then_some(())
+        });
+        assert_eq!(job.count("release"), 0);
+        job.stop_work();
+        let ended = guard.end(ENDS_WITHIN);
+        assert_eq!((ended.status.code(), &*ended.stderr), (Some(7), ""));
+        assert_eq!((job.sigterm_count("a"), job.count("release")), (0, 1));
+    });
+}
+
+#[test]
+fn a_process_that_lingers_too_long_is_named_and_killed_before_the_release() {
+    for (linger, code) in [("50ms", 1), ("0", 0)] {
+        let flags = format!("--grace 200ms --linger {linger}");
+        Job::test(healthy, &flags, "work a & ready a", |job, guard| {
+            until("the release", ENDS_WITHIN, || {
+                (job.count("release") > 0).then_some(())
+            });
+            assert!(job.has_exited("a"));
+            let ended = guard.end(ENDS_WITHIN);
+            assert_eq!(ended.status.code(), Some(code), "{ended:?}");
+            let named = format!("{} (bash)", job.pid("a"));
+            assert_eq!(ended.stderr.matches(&named).count(), 2, "{ended:?}");
+        });
+    }
+}
+
+#[test]
+fn the_signal_that_kills_a_script_reaches_its_tool_once() {
+    Job::test(healthy, "--lease 1m", "work a; exit", |job, guard| {
+        job.pid("a");
+        guard.signal(SIGTERM);
+        until("SIGTERM", ENDS_WITHIN, || {
+            (job.sigterm_count("a") > 0).then_some(())
+        });
+        assert_eq!(job.count("release"), 0);
+        job.stop_work();
+        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+        assert_eq!((job.sigterm_count("a"), job.count("release")), (1, 1));
+    });
+}
