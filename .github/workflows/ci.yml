@@ -60,3 +60,16 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: .ci/run ${{ matrix.part }}
+
+  # The supervisor of `lock run`. The comparisons with `env` and `flock` need Linux.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      # One test needs the milliseconds of GNU date.
+      - run: |
+          brew install coreutils
+          echo "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
+      - run: rustup toolchain install
+      - run: cargo test --locked --bin evermind --test e2e -- --test-threads 1 'lock::run' 'cli::lock_run' 'cli::session_run'
