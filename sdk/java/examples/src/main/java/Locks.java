@@ -1,5 +1,6 @@
 import java.time.Duration;
 import java.util.Optional;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import sh.evermind.Evermind;
 import sh.evermind.HeldLock;
@@ -15,7 +16,8 @@ public class Locks {
       stopOnLoss(evermind);
       reenter(evermind);
       share(evermind);
-      useFuture(evermind);useSession(evermind);
+      useFuture(evermind);
+      useSession(evermind);
     }
   }
 
@@ -63,9 +65,19 @@ public class Locks {
   }
 
   static void useFuture(Evermind evermind) {
-evermind.lockAsync(LockRequest.of("account-7")).orTimeout(10, TimeUnit.SECONDS).thenAccept(lock -> { try (lock) { write(lock); } }).join(); }
+    evermind
+        .lockAsync(LockRequest.of("account-7"))
+        .orTimeout(10, TimeUnit.SECONDS)
+        .thenAccept(
+            lock -> {
+              try (lock) {
+                write(lock);
+              }
+            })
+        .join();
+  }
 
-static void useSession(Evermind evermind) throws InterruptedException {
+  static void useSession(Evermind evermind) throws InterruptedException {
     try (Session session = evermind.openSession(Duration.ofSeconds(15))) {
       for (int shard = 0; shard < 3; shard++) {
         write(session.lock("shard-" + shard));

@@ -1,7 +1,6 @@
 package sh.evermind;
 
 import static sh.evermind.internal.runtime.Durations.min;
-import static sh.evermind.internal.runtime.Durations.min;
 
 import com.grack.nanojson.JsonParser;
 import com.grack.nanojson.JsonParserException;

@@ -5,6 +5,7 @@ import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.time.Duration;
 import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
@@ -14,7 +15,8 @@ import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
 @ExtendWith(EvermindExtension.class)
-@Tag("nightly") class AddressesTest {
+@Tag("nightly")
+class AddressesTest {
   /** The node's address appears only in a later lookup, after two that refuse connections. */
   public static void main(String[] arguments) throws Exception {
     Path hosts = Path.of(System.getProperty("jdk.net.hosts.file"));

@@ -44,7 +44,8 @@ class FuturesTest {
     var waiting = evermind.lockAsync(request("timeout"));
     until(() -> evermind.get("timeout").orElseThrow().waiting() == 1);
     waiting.orTimeout(1, TimeUnit.MILLISECONDS);
-    until(() -> evermind.get("timeout").orElseThrow().waiting() == 0); held.close();
+    until(() -> evermind.get("timeout").orElseThrow().waiting() == 0);
+    held.close();
   }
 
   @Test
@@ -68,7 +69,8 @@ class FuturesTest {
   void closeFailsPendingAndLaterFutures(Evermind evermind, Evermind other) throws Exception {
     HeldLock held = other.lock(request("closed"));
     var pending = evermind.lockAsync(request("closed"));
-    evermind.close(); held.close();
+    evermind.close();
+    held.close();
     for (var future : List.of(pending, evermind.lockAsync(request("closed")))) {
       Throwable cause = assertThrows(ExecutionException.class, future::get).getCause();
       assertEquals("client_closed", assertInstanceOf(EvermindException.class, cause).code());

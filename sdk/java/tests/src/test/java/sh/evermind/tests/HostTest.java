@@ -81,7 +81,8 @@ class HostTest {
   }
 
   @Test
-  @Tag("nightly") void droppedLockIsAWarningAndStaysHeld(Evermind evermind) throws Exception {
+  @Tag("nightly")
+  void droppedLockIsAWarningAndStaysHeld(Evermind evermind) throws Exception {
     Queue<String> messages = new ConcurrentLinkedQueue<>();
     logger.setFilter(record -> !messages.add(record.getMessage()));
     evermind.lock("dropped");

@@ -72,9 +72,11 @@ class TlsTest {
   }
 
   /** The first handshake of a JVM can take seconds on a busy machine. */
-private static Evermind.Builder builder(DevCluster cluster) { return cluster.builder().timeout(Duration.ofSeconds(30)); }
+  private static Evermind.Builder builder(DevCluster cluster) {
+    return cluster.builder().timeout(Duration.ofSeconds(30));
+  }
 
-private static void assertUntrusted(Evermind evermind) {
+  private static void assertUntrusted(Evermind evermind) {
     var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
     assertEquals("untrusted_certificate", failure.code());
   }
@@ -83,8 +85,7 @@ private static void assertUntrusted(Evermind evermind) {
   void endpointWithoutTlsFailsAtOnce() throws Exception {
     try (DevCluster cluster = DevCluster.start("--nodes", "1")) {
       String url = cluster.endpoints().get(0).replace("http:", "https:");
-      try (Evermind evermind =
-          builder(cluster).endpoints(List.of(url)).build()) {
+      try (Evermind evermind = builder(cluster).endpoints(List.of(url)).build()) {
         // Retries would take at least 28 s.
         var failure =
             assertTimeout(

@@ -136,9 +136,10 @@ public final class Call {
   }
 
   /** Returns true if the call may have taken effect despite this failure. */
-public boolean mayHaveSucceeded(Failure failure) {
-// A refusal such as a 401 is only about its own request.
-return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();}
+  public boolean mayHaveSucceeded(Failure failure) {
+    // A refusal such as a 401 is only about its own request.
+    return failure.mayLeaveGrant() ? deliveries > 0 : deliveries > 1 && !failure.isDecision();
+  }
 
   boolean isPoll() {
     return isPoll;

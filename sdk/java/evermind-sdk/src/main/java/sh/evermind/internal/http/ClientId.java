@@ -50,7 +50,7 @@ final class ClientId {
       Long higher = open.higher(number);
       long last = (higher == null ? next : higher) - 1;
       // A clean-up must use the id of its acquire, even if that id is full.
-if (number < last && ranges < OPEN_MAX) {
+      if (number < last && ranges < OPEN_MAX) {
         header.append(ranges == 0 ? ';' : ',').append(number + 1).append('-').append(last);
         ranges++;
       }

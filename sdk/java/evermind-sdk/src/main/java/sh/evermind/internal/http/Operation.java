@@ -21,7 +21,7 @@ final class Operation {
     // The previous part of a long wait holds the queue position until the next has arrived.
     count = call.wait.compareTo(call.windowMax) > 0 ? 2 : 1;
     ClientId preferred = call.predecessor == null ? null : call.predecessor.clientId;
-    call.clientId = preferred != null  ? preferred : choose();
+    call.clientId = preferred != null ? preferred : choose();
     renew();
   }
 

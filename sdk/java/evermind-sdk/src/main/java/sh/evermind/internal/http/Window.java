@@ -1,7 +1,6 @@
 package sh.evermind.internal.http;
 
 import static sh.evermind.internal.runtime.Durations.min;
-import static sh.evermind.internal.runtime.Durations.min;
 
 import java.time.Duration;
 import sh.evermind.internal.runtime.Moment;

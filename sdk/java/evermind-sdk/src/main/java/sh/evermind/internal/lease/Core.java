@@ -2,8 +2,6 @@ package sh.evermind.internal.lease;
 
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
-import static sh.evermind.internal.runtime.Durations.min;
-import static sh.evermind.internal.runtime.Durations.scale;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;

@@ -1,7 +1,6 @@
 package sh.evermind.internal.lease;
 
 import static sh.evermind.internal.runtime.Durations.min;
-import static sh.evermind.internal.runtime.Durations.min;
 
 import com.grack.nanojson.JsonObject;
 import java.time.Duration;

@@ -1,8 +1,5 @@
 package sh.evermind.internal.lease;
 
-import static sh.evermind.internal.runtime.Durations.min;
-import static sh.evermind.internal.runtime.Durations.scale;
-import static sh.evermind.internal.runtime.Durations.clamp;
 import static sh.evermind.internal.runtime.Durations.clamp;
 import static sh.evermind.internal.runtime.Durations.min;
 import static sh.evermind.internal.runtime.Durations.scale;
