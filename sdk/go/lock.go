@@ -69,6 +69,9 @@ func (c *Client) do(ctx context.Context, s *session, key string, fn func(context
 			err = fmt.Errorf("%w: %w", err, unlockErr)
 		}
 	}()
+	if l.Remaining() <= 0 { // The hook may have been slow.
+		return l.lose(errors.New("it ended before the function started"))
+	}
 	return fn(l.ctx, l)
 }
 

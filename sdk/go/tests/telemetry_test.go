@@ -56,3 +56,17 @@ func TestDroppedHandlesAreReportedAndKept(t *testing.T) {
 	})
 	expect(t, errors.Join(lock.Err(), session.Err()), nil)
 }
+
+func TestFunctionDoesNotStartIfItsLockEndsDuringTheHook(t *testing.T) {
+	var session *evermind.Session
+	client := connect(t, func(config *evermind.Config) {
+		config.Hook = func(_ context.Context, event evermind.HookEvent) {
+			if event.Kind == evermind.HookAcquire {
+				session.Close(ctx)
+			}
+		}
+	})
+	session = must(client.NewSession(ctx, time.Hour))
+	err := session.Do(ctx, "k", func(context.Context, *evermind.Lock) error { return errors.New("it started") })
+	expect(t, err, evermind.ErrLockLost)
+}
