@@ -68,10 +68,8 @@ func (c *call) accept(n *node, reply *Reply) {
 	if reply.Code == "" {
 		c.t.budget.earn()
 	}
-	// Other refusals happen before the cluster records the client.
-	recorded := reply.Code == "" || reply.Status == http.StatusNotFound ||
-		reply.Status == http.StatusConflict || reply.Status == http.StatusLocked
-	if recorded && !reply.foreign && c.Operation != nil {
+	reply.unresolved = c.uncertain && !reply.decides()
+	if reply.decides() && c.Operation != nil {
 		c.Operation.answered()
 	}
 	// A waiting request is never late, so only this shows that its node may hang.

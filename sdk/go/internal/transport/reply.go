@@ -55,6 +55,8 @@ type Reply struct {
 	foreign bool // The response is not from a node, but for example from a proxy.
 	broken  bool // The connection broke or was refused.
 	repeat  repeatReason
+	// An earlier request may have taken effect, and this reply does not tell.
+	unresolved bool
 }
 
 var unanswered = Reply{Code: Unreachable, Message: "no node answered in time"}
@@ -103,7 +105,7 @@ func (r *Reply) Unsure() bool {
 
 // Undecided returns true if a call failed without a decision of the cluster, so that it may succeed
 // later. A proxy that reloads its routes can answer 404, for example.
-func (r *Reply) Undecided() bool { return r.foreign || r.Unsure() }
+func (r *Reply) Undecided() bool { return r.foreign || r.unresolved || r.Unsure() }
 
 // NotApplied returns true if this request certainly had no effect. A proxy's 503 does not prove it.
 func (r *Reply) NotApplied() bool {
@@ -129,6 +131,13 @@ func (r *Reply) final() bool {
 // expired returns true if the cluster no longer accepts the operation's number.
 func (r *Reply) expired() bool {
 	return r.Code == "client_expired" || r.Code == "operation_stale" || r.Code == mismatch
+}
+
+// decides returns true if the reply is the cluster's outcome of the operation. Other refusals, such as
+// a 401, happen before the cluster looks the operation up or records its client.
+func (r *Reply) decides() bool {
+	return !r.foreign && (r.Code == "" || r.Status == http.StatusNotFound ||
+		r.Status == http.StatusConflict || r.Status == http.StatusLocked)
 }
 
 // blamesNode returns true if other calls would probably fail at the same node.
