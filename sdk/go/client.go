@@ -87,6 +87,7 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 	if err != nil {
 		return nil, invalid("%v", err)
 	}
+	c.monitor.OnTick = c.transport.PrepareRenewals
 	return c, nil
 }
 

@@ -15,6 +15,9 @@ const tick, jumpMin = 150 * time.Millisecond, 50 * time.Millisecond
 // Monitor checks its keepers when the wall clock jumps, because their timers stop while the machine
 // sleeps. It has one timer, and none without keepers. The zero value is ready for use.
 type Monitor struct {
+	// OnTick, if set, is called at each interval while there are keepers. It must not block.
+	OnTick func()
+
 	mu        sync.Mutex
 	keepers   map[*Keeper]struct{}
 	isRunning bool
@@ -44,12 +47,17 @@ func (m *Monitor) compareClocks() {
 		m.offset, affected = offset, slices.Collect(maps.Keys(m.keepers))
 	}
 	m.isRunning = len(m.keepers) > 0
-	if m.isRunning {
-		time.AfterFunc(tick, m.compareClocks)
+	if !m.isRunning {
+		m.mu.Unlock()
+		return
 	}
+	time.AfterFunc(tick, m.compareClocks)
 	m.mu.Unlock()
 	for _, k := range affected {
 		k.Check()
+	}
+	if m.OnTick != nil {
+		m.OnTick()
 	}
 }
 

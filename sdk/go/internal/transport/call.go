@@ -104,6 +104,10 @@ func (c *call) mayBeQueued() bool {
 func (c *call) end(reply Reply) {
 	reply.Forgotten, reply.Unsent = c.forgotten, c.sent == 0
 	c.reply, c.ended, c.newest = reply, true, nil
+	if c.lane == renewals && reply.Code == "" {
+		// The other requests may finish. Closing them would cost the next renewal a handshake.
+		c.open = nil
+	}
 	c.keepOpen(0)
 	close(c.done)
 }

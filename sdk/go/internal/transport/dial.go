@@ -7,11 +7,17 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"time"
+
+	"evermind.sh/evermind/internal/clock"
 )
 
 // The time for DNS, TCP and TLS. A connection that is too late for its request serves the next.
 const dialMax = 10 * time.Second
+
+// The server closes idle connections after 75 s.
+const idleMax = time.Minute
 
 // abortKey is the context key of a context whose cancellation aborts a dial.
 type abortKey struct{}
@@ -28,13 +34,38 @@ func (t *Transport) newPool(n *node, kind laneKind) *http.Transport {
 		},
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    widths[kind],
-		IdleConnTimeout:        time.Minute, // The server closes idle connections after 75 s.
+		IdleConnTimeout:        idleMax,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 	if kind != waits {
 		pool.MaxConnsPerHost = widths[kind]
 	}
 	return pool
+}
+
+// PrepareRenewals connects the lane for renewals in the background, unless it was used recently. In
+// a process with many busy goroutines a handshake takes seconds, which a renewal does not have.
+func (t *Transport) PrepareRenewals() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l, now := t.current.lanes[renewals], clock.Mono()
+	if now < l.warmUntil || t.config.RoundTripper != nil {
+		return
+	}
+	l.warmUntil = now + dialMax + idleMax
+	t.tasks.Go(func() {
+		// net/http dials only for a request. If that is cancelled, the connection joins the pool.
+		ctx, cancel := context.WithTimeout(t.accepting, dialMax)
+		defer cancel()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { cancel() }})
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, l.node.endpoint.url+"/readyz", nil)
+		if err != nil {
+			return
+		}
+		if response, err := l.pool.RoundTrip(request); err == nil {
+			response.Body.Close()
+		}
+	})
 }
 
 func (t *Transport) dialTLS(ctx context.Context, n *node, target string) (net.Conn, error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"strconv"
 )
@@ -79,7 +80,10 @@ func (f *flight) newRequest(apiKey string) (*http.Request, error) {
 		set("Content-Type", "application/json")
 	}
 	ctx := f.ctx
-	if f.lane.kind == waits {
+	switch f.lane.kind {
+	case renewals:
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: f.connected})
+	case waits:
 		// net/http lets a dial outlive its request, and this pool has no limit on connections.
 		ctx = context.WithValue(ctx, abortKey{}, ctx)
 	}
@@ -97,6 +101,9 @@ func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
 	request, err := f.newRequest(apiKey)
 	if err != nil {
 		return nil, nil, err
+	}
+	if f.lane.needsNewConn.Swap(false) {
+		f.lane.pool.CloseIdleConnections()
 	}
 	sender := f.lane.t.config.RoundTripper
 	if sender == nil {

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"math/rand/v2"
+	"net/http/httptrace"
 	"sync"
 	"time"
 
@@ -32,6 +33,7 @@ type flight struct {
 	hedge            time.Duration // The shortest hedge delay of the calls.
 	lateAt, closesAt time.Duration
 	abandoned        int // The attempts whose calls need no reply.
+	isConnected      bool
 	isLate, ended    bool
 	callers          sync.WaitGroup // The calls that it has answered, until they return.
 }
@@ -42,6 +44,7 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 	first, now := attempts[0].call, f.sent.Mono
 	f.ctx, f.cancel = context.WithCancel(context.WithoutCancel(first.ctx))
 	l.flights++
+	l.warmUntil = now + dialMax + idleMax
 	for _, a := range attempts {
 		c := a.call
 		a.flight = f
@@ -66,6 +69,18 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 	return f
 }
 
+// connected starts the request's time again, before any of it is written. In a process with many
+// busy goroutines, each round trip of a handshake takes seconds. They must count neither against the
+// renewed lease, nor against the time for the response.
+func (f *flight) connected(httptrace.GotConnInfo) {
+	f.lane.t.mu.Lock()
+	defer f.lane.t.mu.Unlock()
+	if !f.isConnected {
+		f.isConnected, f.sent = true, clock.Now()
+		f.closesAt = f.sent.Mono + requestMax
+	}
+}
+
 // overdue hedges the calls of an unanswered request, and finally closes the request. It recurs
 // while the request is late, so that no attempt stays queued behind requests that hang.
 func (f *flight) overdue() {
@@ -77,9 +92,10 @@ func (f *flight) overdue() {
 	}
 	now := clock.Mono()
 	if now >= f.lateAt {
-		if !f.isLate && t.hasSoleNode() {
-			// Behind a load balancer, the idle connections may lead to the same node.
-			t.tasks.Go(f.lane.pool.CloseIdleConnections)
+		if !f.isLate && t.hasSoleNode() && (f.isConnected || f.lane.kind != renewals) {
+			// Behind a load balancer, the idle connections may lead to the same node. Closing them
+			// would also abort the handshake for which a renewal is still waiting.
+			f.lane.needsNewConn.Store(true)
 		}
 		f.isLate, f.lateAt = true, now+f.hedge
 		t.markSlow(f.lane.node)
@@ -98,8 +114,11 @@ func (f *flight) overdue() {
 
 // run sends the request, and passes the replies to the calls. The caller does not hold the mutex.
 func (f *flight) run() {
-	replies := f.exchange()
 	t := f.lane.t
+	if f.lane.kind == renewals { // The request can outlive its calls.
+		defer context.AfterFunc(t.accepting, f.cancel)()
+	}
+	replies := f.exchange()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f.ended = true
@@ -125,7 +144,9 @@ func (f *flight) run() {
 	for least, attempts := range retries {
 		t.retry(attempts, least)
 	}
-	f.lane.startSender()
+	if f.lane.hasQueue() {
+		f.lane.startSender()
+	}
 }
 
 // judgeNode records the outcome of the request for the choice of later nodes.

@@ -3,6 +3,7 @@ package transport
 import (
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
@@ -28,16 +29,21 @@ type lane struct {
 	node *node
 	kind laneKind
 	pool *http.Transport
+	// The next request closes the idle connections first.
+	needsNewConn atomic.Bool
 
 	// The queued attempts, oldest first. The throttled attempts need a token.
 	ready, throttled []*attempt
 	flights          int
 	hasSender        bool // A sender has been started, and has not looked at the queue yet.
 	awaitsToken      bool
+	warmUntil        time.Duration // The pool may have a connection until then.
 	singlesUntil     time.Duration
 }
 
 func (l *lane) isFull() bool { return l.flights >= widths[l.kind] }
+
+func (l *lane) hasQueue() bool { return len(l.ready)+len(l.throttled) > 0 }
 
 func (l *lane) push(a *attempt) {
 	if a.costsToken() {
@@ -49,7 +55,7 @@ func (l *lane) push(a *attempt) {
 }
 
 func (l *lane) startSender() {
-	if !l.hasSender && !l.isFull() && len(l.ready)+len(l.throttled) > 0 {
+	if !l.hasSender && !l.isFull() {
 		l.hasSender = true
 		l.t.tasks.Go(l.send)
 	}
@@ -57,21 +63,32 @@ func (l *lane) startSender() {
 
 // send sends one request.
 func (l *lane) send() {
-	// The callers of an answered batch are ready to run, and often make their next call at once.
-	// Letting them return first keeps them in one batch, without a timer and without yielding to
-	// unrelated goroutines.
-	if callers := l.t.waking.Load(); callers != nil && l.kind != renewals {
-		callers.Wait()
+	if l.kind != renewals {
+		l.t.awaitCallers()
 	}
 	l.t.mu.Lock()
 	l.hasSender = false
 	f := l.take()
-	if f != nil {
+	// With concurrent callers, the next sender starts even for an empty queue. The callers that run
+	// before it then share its request, instead of starting a sender each.
+	if f != nil && (l.hasQueue() || f.lane.flights > 1) {
 		l.startSender()
 	}
 	l.t.mu.Unlock()
 	if f != nil {
 		f.run()
+	}
+}
+
+// awaitCallers lets the callers of answered batches return. They are ready to run, and often make
+// their next call at once. This keeps them in one batch, without a timer and without yielding to
+// unrelated goroutines.
+func (t *Transport) awaitCallers() {
+	const batchesMax = 4 // Further batches may be answered meanwhile.
+	for range batchesMax {
+		if callers := t.waking.Load(); callers != nil {
+			callers.Wait()
+		}
 	}
 }
 
