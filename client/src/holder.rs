@@ -1,11 +1,20 @@
 //! Generates holder uuids.
 
-use uuid::{NoContext, Timestamp, Uuid};
+use std::time::UNIX_EPOCH;
+
+use uuid::Builder;
 
 /// Generates a holder `uuid` for an acquire: a `UUIDv7` with 74 random bits and no counter. It must
 /// be unguessable, because anyone who knows it can release the lock.
 pub fn new_uuid() -> String {
-    Uuid::new_v7(Timestamp::now(NoContext)).to_string()
+    // A generator in the process would repeat itself in each fork, and in each clone of a snapshot.
+    let mut random = [0; 10];
+    getrandom::fill(&mut random).expect("the kernel provides random bits");
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let now_ms = u64::try_from(now_ms).unwrap_or_default();
+    Builder::from_unix_timestamp_millis(now_ms, &random)
+        .into_uuid()
+        .to_string()
 }
 
 #[cfg(test)]
