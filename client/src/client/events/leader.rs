@@ -66,8 +66,8 @@ impl Client {
 
 impl LeaderObserver {
     /// Returns the current state on the first call, and waits for a change on later calls. Each
-    /// leader has a higher fencing token than the previous leader. After a long disconnection,
-    /// terms that have ended meanwhile may be skipped. Cancel-safe.
+    /// leader has a higher fencing token than the previous leader, unless the cluster was restored.
+    /// After a long disconnection, terms that have ended meanwhile may be skipped. Cancel-safe.
     ///
     /// # Errors
     ///
@@ -116,12 +116,14 @@ async fn unless_ended(client: Client, name: String, held: ReceivedEvent) -> Opti
 
 #[derive(Debug, Default)]
 struct Election {
-    /// The highest fencing token that was reported.
+    /// The fencing token of the last leader that was reported.
     newest: u64,
     /// The state that was last reported, or `None` before the first report.
     has_leader: Option<bool>,
     /// True if the newest leader was seen since the event stream started or restarted.
     is_confirmed: bool,
+    /// True from a gap until the next leader, whose token is lower if the cluster was restored.
+    accepts_lower: bool,
 }
 
 impl Election {
@@ -130,9 +132,9 @@ impl Election {
         let token = event.fencing_token.unwrap_or_default();
         let before = (self.newest, self.has_leader);
         match event.kind {
-            EventType::Held | EventType::Granted if token >= self.newest => {
-                self.is_confirmed = true;
-                if token > self.newest {
+            EventType::Held | EventType::Granted if token >= self.newest || self.accepts_lower => {
+                (self.is_confirmed, self.accepts_lower) = (true, false);
+                if token != self.newest {
                     (self.newest, self.has_leader) = (token, Some(true));
                 }
             }
@@ -145,7 +147,7 @@ impl Election {
             {
                 self.has_leader = Some(false);
             }
-            EventType::Lagged => self.is_confirmed = false,
+            EventType::Lagged => (self.is_confirmed, self.accepts_lower) = (false, true),
             // The snapshot is complete, and the leader is not in it.
             EventType::Progress if !self.is_confirmed => self.has_leader = Some(false),
             _ => {}
@@ -178,11 +180,12 @@ mod tests {
             // The lease expired during a gap, and the snapshot was taken during the lock delay.
             ("held", 6, Some(true)),
             ("delay_ended", 6, Some(false)),
-            // A lower token is never reported, and does not confirm the leader.
+            // A lower token is reported only after a gap: the cluster may have been restored.
             ("granted", 8, Some(true)),
+            ("granted", 7, None),
             ("lagged", 0, None),
-            ("held", 7, None),
-            ("progress", 0, Some(false)),
+            ("held", 7, Some(true)),
+            ("progress", 0, None),
         ]
         .into_iter()
         .enumerate()
