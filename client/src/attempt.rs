@@ -6,7 +6,7 @@ use evermind_protocol::Code;
 
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
-use crate::transport::{Reply, TransportError};
+use crate::transport::{Call, Reply, TransportError};
 
 pub(crate) enum Attempt {
     /// A node gave a final reply (success or error), which is not retried.
@@ -39,7 +39,16 @@ impl FailedAttempt {
         is_unsent || self.error.is_wrong_cluster()
     }
 
-    pub(crate) fn refused(problem: Problem) -> Self {
+    /// Returns the error that ends `call` if a retry could create a second key or licence.
+    pub(crate) fn maybe_created(&self, call: &Call, endpoint: &Endpoint) -> Option<Error> {
+        Some(Error::MaybeCreated {
+            what: call.creates.filter(|_| self.is_uncertain)?,
+            endpoint: endpoint.to_string(),
+            why: self.error.cause(),
+        })
+    }
+
+    fn refused(problem: Problem) -> Self {
         Self {
             error: Error::Refused(Box::new(problem)),
             weight: 4,
@@ -54,6 +63,7 @@ impl FailedAttempt {
 pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoint) -> Attempt {
     let reply = match outcome {
         Ok(reply) => reply,
+        Err(TransportError::Invalid(why)) => return Attempt::Fatal(Error::Request(why)),
         Err(error) => return Attempt::Failed(without_reply(&error, endpoint)),
     };
     if let 301 | 302 | 303 | 307 | 308 = reply.status {
@@ -117,9 +127,9 @@ pub(crate) fn classify(outcome: Result<Reply, TransportError>, endpoint: &Endpoi
     })
 }
 
-fn without_reply(error: &TransportError, endpoint: &Endpoint) -> FailedAttempt {
+pub(crate) fn without_reply(error: &TransportError, endpoint: &Endpoint) -> FailedAttempt {
     let (weight, was_cut, timed_out) = match error {
-        TransportError::NotConnected(..) => (0, false, false),
+        TransportError::NotConnected(..) | TransportError::Invalid(_) => (0, false, false),
         TransportError::Broken(_) => (1, true, false),
         TransportError::TimedOut => (2, false, true),
     };

@@ -1,6 +1,7 @@
 //! The client: its endpoints, and the operations on locks.
 
 mod accounts;
+mod acquiring;
 mod backup;
 mod events;
 mod held;
@@ -9,10 +10,10 @@ mod lock_admin;
 mod majority;
 mod members;
 mod node_reads;
+mod options;
 mod sessions;
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::{
@@ -32,10 +33,10 @@ use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
 use crate::holder::new_uuid;
 use crate::node_pool::NodePool;
+use crate::prefix::Prefix;
 use crate::queued_acquire::QueuedAcquire;
 use crate::response::Response;
-use crate::route::Nearest;
-use crate::tls::{Trust, tls_config};
+use crate::telemetry::TelemetryEvent;
 use crate::transport::{Call, Reply};
 
 pub use backup::Backup;
@@ -51,8 +52,8 @@ pub use sessions::SessionsOf;
 /// [share requests](Client::with_batching).
 ///
 /// Every operation fails with [`Error::Refused`] if the cluster refuses it, and with
-/// [`Error::Unreachable`] or [`Error::Unavailable`] after 30 s without a usable response. The 30 s
-/// do not include the wait of an acquire.
+/// [`Error::Unreachable`] or [`Error::Unavailable`] if it has no usable response within its
+/// [time limit](Client::with_timeout): by default 3 s, after the wait of an acquire.
 ///
 /// Dropping the future of an acquire cancels it. If the client generated the uuid, it releases that
 /// uuid in the background, in case the lock was granted at the same moment.
@@ -60,139 +61,25 @@ pub use sessions::SessionsOf;
 pub struct Client {
     nodes: NodePool,
     fails_fast: bool,
-    /// True after [`Client::close`], which waits until all receivers are dropped.
-    closed: watch::Sender<bool>,
-    /// True for the clone that sends releases, which [`Client::close`] does not cancel.
-    is_cleanup: bool,
+    checks_reentry: bool,
+    prefix: Prefix,
+    release_timeout: Option<Duration>,
+    role: Role,
+    /// Set by [`Client::close`], which waits until all receivers are dropped, or until this time.
+    closed: watch::Sender<Option<Moment>>,
+}
+
+/// The purpose of a clone of a client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Caller,
+    /// Waits to become the leader of an election.
+    Candidate,
+    /// Sends releases, which [`Client::close`] does not cancel.
+    Cleanup,
 }
 
 impl Client {
-    /// Creates a client that authenticates with an API key. Each endpoint has the form
-    /// `http://host:port` or `https://host:port`. No connection is opened before the first call.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::NoEndpoint`], [`Error::Endpoint`], or [`Error::ApiKey`] if the key cannot be sent
-    /// in a header. The key is not checked against the cluster.
-    pub fn new<S: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = S>,
-        api_key: &str,
-    ) -> Result<Self, Error> {
-        Self::with(endpoints, Some(bearer(api_key).ok_or(Error::ApiKey)?))
-    }
-
-    /// Creates a client without an API key, for managing API keys with a licence key and for
-    /// readiness checks. Fails if `endpoints` is empty or an endpoint is not a valid URL.
-    pub fn without_key<S: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = S>,
-    ) -> Result<Self, Error> {
-        Self::with(endpoints, None)
-    }
-
-    /// Creates a client for the `/admin` routes. Fails if `endpoints` is empty, an endpoint is not
-    /// a valid URL, or `admin_token` is empty or cannot be sent in an HTTP header.
-    pub fn admin<S: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = S>,
-        admin_token: &str,
-    ) -> Result<Self, Error> {
-        Self::with(
-            endpoints,
-            Some(bearer(admin_token).ok_or(Error::AdminToken)?),
-        )
-    }
-
-    fn with<S: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = S>,
-        authorization: Option<HeaderValue>,
-    ) -> Result<Self, Error> {
-        let endpoints: Vec<Endpoint> = endpoints
-            .into_iter()
-            .map(|text| text.as_ref().parse())
-            .collect::<Result<_, _>>()?;
-        if endpoints.is_empty() {
-            return Err(Error::NoEndpoint);
-        }
-        let nodes = NodePool::new(endpoints, authorization)?;
-        Ok(Self {
-            nodes,
-            fails_fast: false,
-            closed: watch::Sender::new(false),
-            is_cleanup: false,
-        })
-    }
-
-    /// Sets the response timeout (default 12 s), which excludes the time spent waiting for a lock.
-    /// An unanswered request is also sent to another node after 1 s (0.4 s for a release), or after
-    /// half the timeout if that is shorter. The first DNS look-up has its own
-    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT).
-    #[must_use]
-    pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
-        self.nodes.response_timeout = timeout;
-        self
-    }
-
-    /// Trusts only the CA certificates in `pem`. By default the client uses the system's trust
-    /// store.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Authority`] if `pem` contains no certificate, or an invalid certificate.
-    pub fn with_ca(self, pem: &[u8]) -> Result<Self, Error> {
-        Ok(self.with_tls(tls_config(Trust::Pem(pem))?))
-    }
-
-    /// Uses these TLS settings for `https://` endpoints.
-    #[must_use]
-    pub fn with_tls(mut self, config: rustls::ClientConfig) -> Self {
-        self.nodes.set_tls(config);
-        self
-    }
-
-    /// Enables or disables batching (enabled by default). Concurrent acquires, extends, releases
-    /// and keep-alives then share requests, which costs the client and the cluster less CPU time.
-    /// The outcome of each call is the same either way. A lone call has its own request, and so has
-    /// an acquire whose uuid the caller chose, in [`Client::acquire`] or [`Client::adopt`].
-    #[must_use]
-    pub fn with_batching(mut self, is_enabled: bool) -> Self {
-        self.nodes.set_batching(is_enabled);
-        self
-    }
-
-    /// Makes the client start at the first endpoint. By default it starts at a random one.
-    #[must_use]
-    pub fn in_order(self) -> Self {
-        self.nodes.prefer(0, Moment::now());
-        self
-    }
-
-    /// Prefers the nodes whose `--region` matches, and among them the node with the lowest latency.
-    /// The client probes all endpoints in the background, on its first call and then once a minute
-    /// while in use. By default it uses a random node until that node fails.
-    #[must_use]
-    pub fn in_region(mut self, region: &str) -> Self {
-        self.nodes.nearest = Some(Arc::new(Nearest::new(region)));
-        self
-    }
-
-    /// Makes a call fail with [`Error::NoMajority`] after about 3 s if no node is ready. By default
-    /// a call is retried for 30 s, which suits unattended services. A normal failover takes less
-    /// than a second and does not trigger this error.
-    #[must_use]
-    pub fn fail_fast(mut self) -> Self {
-        self.fails_fast = true;
-        self
-    }
-
-    /// Makes this client and its clones belong to `cluster` from the first request on, instead of
-    /// the first cluster that responds. The client still moves on to a cluster that names
-    /// `cluster` as an ancestor, as a restored cluster does. If only nodes of other clusters
-    /// respond, a call fails with [`Code::WrongCluster`](crate::Code::WrongCluster).
-    #[must_use]
-    pub fn with_cluster(self, cluster: ClusterIdentity) -> Self {
-        self.nodes.transport.cluster.set(cluster);
-        self
-    }
-
     /// Returns the cluster that the client's requests name: the first cluster that did not reject
     /// the credentials, or its latest successor. `None` until such a cluster has responded.
     pub fn cluster_identity(&self) -> Option<ClusterIdentity> {
@@ -215,10 +102,12 @@ impl Client {
     /// and may have a single key.
     ///
     /// If the future is dropped or the outcome is unknown, a generated uuid is released in the
-    /// background, for up to 2 s. A uuid from the request is never released.
+    /// background, until that is confirmed or the lease has passed. A uuid from the request is
+    /// never released.
     ///
     /// A wait without jitter can have any length, and keeps its position in the queue. With
-    /// `Wait::lasting(Duration::MAX)` it has no time limit.
+    /// `Wait::lasting(Duration::MAX)` it has no time limit. At most 1,000 calls of a client wait
+    /// at the nodes, or 25 % of the limit on open files. Further calls poll, and have no position.
     ///
     /// # Errors
     ///
@@ -226,18 +115,12 @@ impl Client {
     pub async fn acquire(&self, request: &AcquireRequest) -> Result<Response<Grant>, Error> {
         let mut request = normalized(request.clone());
         if request.uuid.is_some() {
-            return self.send_acquire(request).await;
+            return self.send_acquire(&request).await;
         }
         request.uuid = Some(new_uuid());
         let (holder, grant) = Holder::acquire(self, &request, None).await?;
         holder.forget();
         Ok(grant)
-    }
-
-    async fn send_acquire(&self, request: AcquireRequest) -> Result<Response<Grant>, Error> {
-        let keys = request.all_keys().to_vec();
-        let (queued, call) = QueuedAcquire::new(request, Moment::now());
-        parse(self.send(call, Some(queued)).await?).map_err(|error| error.about(&keys))
     }
 
     /// Adds `extend_by_ms` (1 to 86,400,000) to the remaining lease, which may not exceed 24 h.
@@ -256,7 +139,7 @@ impl Client {
         extend_by_ms: u64,
     ) -> Result<Response<Extended>, Error> {
         let request = ExtendRequest {
-            key: Some(key.to_owned()),
+            key: Some(self.prefix.key(key)),
             uuid: uuid.to_owned(),
             extend_by_ms,
             ..ExtendRequest::default()
@@ -267,6 +150,7 @@ impl Client {
     }
 
     /// Releases a lock, or cancels the wait of `uuid`. Internal retries take effect only once.
+    /// Unlike the release of a guard, it does not continue after the call has failed.
     ///
     /// # Errors
     ///
@@ -288,16 +172,24 @@ impl Client {
         uuid: &str,
         after: Duration,
     ) -> Result<Response<Released>, Error> {
+        let reply = self.send(self.release_call(key, uuid, after)).await;
+        let released = reply.and_then(parse).map_err(|error| error.about(&[key]));
+        let error = released.as_ref().err();
+        self.nodes
+            .hook
+            .record(&TelemetryEvent::Release { key, error });
+        released
+    }
+
+    fn release_call(&self, key: &str, uuid: &str, after: Duration) -> Call {
         let after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let request = ReleaseRequest {
-            key: Some(key.to_owned()),
+            key: Some(self.prefix.key(key)),
             uuid: uuid.to_owned(),
             after_ms: (after_ms > 0).then_some(after_ms),
             ..ReleaseRequest::default()
         };
-        self.operation(Call::batchable(BatchOp::Release), &request)
-            .await
-            .map_err(|error| error.about(&[key]))
+        Call::batchable(BatchOp::Release).json(&request).operation()
     }
 
     /// Reads a held lock. The read is linearizable unless `stale` is set.
@@ -307,15 +199,18 @@ impl Client {
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free.
     pub async fn show(&self, key: &str, stale: bool) -> Result<Response<LockInfo>, Error> {
         let consistency = if stale { "&consistency=stale" } else { "" };
-        self.read(format!("/v1/locks?key={}{consistency}", encode(key)))
-            .await
-            .map_err(|error| error.about(&[key]))
+        self.read(format!(
+            "/v1/locks?key={}{consistency}",
+            encode(&self.prefix.key(key))
+        ))
+        .await
+        .map_err(|error| error.about(&[key]))
     }
 
     /// Returns a page of the held locks whose keys start with `prefix`. `cursor` comes from the
     /// previous page. `limit` is 1 to 1000 (default 100). The read is linearizable unless `stale`
     /// is set. Fails if a parameter is invalid, the API key is rejected, or no node answers in
-    /// 30 s.
+    /// time.
     pub async fn list(
         &self,
         prefix: &str,
@@ -341,8 +236,9 @@ impl Client {
             None => "/v1/locks".to_owned(),
         };
         let mut query = Vec::new();
+        let prefix = self.prefix.join(prefix);
         if !prefix.is_empty() {
-            query.push(format!("prefix={}", encode(prefix)));
+            query.push(format!("prefix={}", encode(&prefix)));
         }
         query.extend(cursor.map(|cursor| format!("cursor={}", encode(cursor))));
         query.extend(limit.map(|limit| format!("limit={limit}")));
@@ -354,11 +250,11 @@ impl Client {
     }
 
     async fn read<T: DeserializeOwned>(&self, path: String) -> Result<Response<T>, Error> {
-        parse(self.send(Call::get(path), None).await?)
+        parse(self.send(Call::get(path)).await?)
     }
 
     async fn execute(&self, call: Call) -> Result<(), Error> {
-        let reply = self.send(call, None).await?;
+        let reply = self.send(call).await?;
         match reply.status {
             204 => Ok(()),
             _ => Err(refused(&reply)),
@@ -370,34 +266,52 @@ impl Client {
         call: Call,
         body: &impl Serialize,
     ) -> Result<Response<T>, Error> {
-        parse(self.send(call.json(body).operation(), None).await?)
+        parse(self.send(call.json(body).operation()).await?)
     }
 
     /// Sends a call, with retries and failover, until a node answers it or the client is closed.
-    async fn send(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
-        // On the heap, to keep the future of every caller small. So are the readiness probes below.
-        let exchange = Box::pin(self.exchange(call, queued));
-        tokio::select! {
-            biased;
-            () = self.until_closed(), if !self.is_cleanup => Err(Error::Closed),
-            reply = exchange => reply,
-        }
+    async fn send(&self, call: Call) -> Result<Reply, Error> {
+        self.send_until(call, None, Moment::now().plus(self.nodes.timeout))
+            .await
     }
 
-    async fn exchange(&self, call: Call, queued: Option<QueuedAcquire>) -> Result<Reply, Error> {
+    async fn send_until(
+        &self,
+        mut call: Call,
+        queued: Option<QueuedAcquire>,
+        limit: Moment,
+    ) -> Result<Reply, Error> {
+        call.traceparent = call.traceparent.or_else(|| self.nodes.hook.traceparent());
+        // On the heap, to keep the future of every caller small. So are the readiness probes below.
+        let exchange = Box::pin(self.exchange(call, queued, limit));
+        let mut reply = tokio::select! {
+            biased;
+            () = self.until_closed(), if self.role != Role::Cleanup => return Err(Error::Closed),
+            reply = exchange => reply?,
+        };
+        reply.body = self.prefix.strip(reply.body);
+        Ok(reply)
+    }
+
+    async fn exchange(
+        &self,
+        call: Call,
+        queued: Option<QueuedAcquire>,
+        limit: Moment,
+    ) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
         self.nodes.measure();
         let is_creation = call.creates.is_some();
         if is_creation && self.fails_fast {
             Box::pin(majority::until_ready(&self.nodes)).await?;
         }
-        if (is_creation || !call.may_hedge) && self.endpoints().len() > 1 {
+        if !call.is_hedged() && self.nodes.route.len() > 1 {
             // Creating a key or licence is never hedged, so first find a node that answers.
-            HedgedCall::new(&self.nodes, Call::get("/livez"), None)
+            HedgedCall::new(&self.nodes, Call::get("/livez"), None, limit)
                 .reply()
                 .await?;
         }
-        let reply = HedgedCall::new(&self.nodes, call, queued).reply();
+        let reply = HedgedCall::new(&self.nodes, call, queued, limit).reply();
         // Never cancel the creation of a key or licence: its secret would be lost.
         if is_creation || !self.fails_fast {
             return reply.await;

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use http::Uri;
 use http::uri::{Authority, Scheme};
 
 use crate::error::Error;
@@ -33,14 +32,11 @@ impl Endpoint {
         self.scheme == Scheme::HTTPS
     }
 
-    /// Returns the URL of `path` on this node. `path` must be percent-encoded and start with `/`.
-    pub(crate) fn uri(&self, path: &str) -> Result<Uri, Error> {
-        Uri::builder()
-            .scheme(self.scheme.clone())
-            .authority(self.authority.clone())
-            .path_and_query(path)
-            .build()
-            .map_err(|error| Error::Request(error.to_string()))
+    /// Returns the value of the `Host` header, which omits a default port.
+    pub(crate) fn host_header(&self) -> &str {
+        let default = if self.is_https() { ":443" } else { ":80" };
+        let authority = self.authority.as_str();
+        authority.strip_suffix(default).unwrap_or(authority)
     }
 }
 

@@ -32,7 +32,7 @@ pub enum Error {
     /// The CA certificates for `https://` endpoints are invalid.
     #[error("invalid CA certificate: {0}")]
     Authority(String),
-    /// An environment variable is missing, or names a file that cannot be read.
+    /// An environment variable is missing, or a file with a setting cannot be read.
     #[error("{0}")]
     Environment(String),
     /// The client was closed with [`Client::close`](crate::Client::close).
@@ -51,7 +51,7 @@ pub enum Error {
     /// The HTTP request could not be built.
     #[error("the request cannot be sent: {0}")]
     Request(String),
-    /// No node responded, even after retrying for up to 30 s. A write may have been applied.
+    /// No node responded within the call's time limit. A write may have been applied.
     #[error("no node answered: {endpoint}: {why}")]
     Unreachable {
         /// The endpoint whose failure is reported.
@@ -61,7 +61,7 @@ pub enum Error {
         /// The DNS or TLS failure at any of the endpoints, if there was one.
         connect_error: Option<ConnectError>,
     },
-    /// All responses within 30 s were HTTP errors without an Evermind error code, typically from a
+    /// All responses to a call were HTTP errors without an Evermind error code, typically from a
     /// proxy that cannot reach its node. A write may or may not have been applied.
     #[error(
         "no node answered: {endpoint} returned HTTP {status} without an Evermind error, probably from a proxy that cannot reach its node"

@@ -32,7 +32,8 @@
 //! [`Client::close`] before the process exits, to wait for these releases.
 //!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow. It
-//! retries for up to 30 s. A retried operation keeps its uuid and its operation number (the
+//! retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
+//! A retried operation keeps its uuid and its operation number (the
 //! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
 //! Requests that create an API key or a licence are not numbered: they are retried only if nothing
 //! was created.
@@ -48,10 +49,14 @@
 //! lower than the highest one it has seen.
 //!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
-//! with [`Client::with_ca`].
+//! with [`Client::with_ca_file`].
+//!
+//! A lost lock and an unconfirmed release are `tracing` warnings. [`Client::with_telemetry`] sets a
+//! hook for metrics and traces, and the feature `opentelemetry` adds the adapter `OpenTelemetry`.
 
 mod attempt;
 mod backoff;
+mod budget;
 mod client;
 mod clock;
 mod connect_error;
@@ -59,12 +64,20 @@ mod endpoint;
 mod error;
 mod hedged_call;
 mod holder;
+mod nearest;
+mod node;
 mod node_pool;
 mod operations;
+#[cfg(feature = "opentelemetry")]
+mod otel;
+mod prefix;
 mod queued_acquire;
+mod reloaded;
 mod resolver;
 mod response;
 mod route;
+mod telemetry;
+mod timer;
 mod tls;
 mod transport;
 
@@ -79,6 +92,9 @@ pub use error::{Error, Loss, Problem};
 pub use evermind_protocol::Session as SessionResponse;
 pub use evermind_protocol::*;
 pub use holder::new_uuid;
+#[cfg(feature = "opentelemetry")]
+pub use otel::OpenTelemetry;
 pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 pub use response::Response;
+pub use telemetry::{AcquireOutcome, Telemetry, TelemetryEvent};
 pub use tls::{Trust, tls_config};

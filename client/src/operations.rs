@@ -33,6 +33,8 @@ pub(crate) struct Counters(Mutex<VecDeque<Arc<Counter>>>);
 
 struct Counter {
     id: String,
+    /// The process that generated the id. A forked child needs its own.
+    process_id: u32,
     state: Mutex<State>,
 }
 
@@ -60,12 +62,13 @@ impl Counters {
     /// [`Error::Request`] if a new client id is needed and the kernel provides no random bits.
     pub(crate) fn begin(&self, now: Moment) -> Result<Operation, Error> {
         let mut counters = self.0.lock();
+        let process_id = std::process::id();
         let mut probes = 0;
         while let Some(counter) = counters.front() {
             let state = counter.state.lock();
             let (is_usable, in_flight) = (state.is_usable(now), state.in_flight.len());
             drop(state);
-            if !is_usable {
+            if !is_usable || counter.process_id != process_id {
                 counters.pop_front();
             } else if in_flight < IN_FLIGHT_MAX {
                 return Ok(Operation::new(Arc::clone(counter)));
@@ -82,7 +85,7 @@ impl Counters {
         Ok(Operation::new(counter))
     }
 
-    /// Notes that the cluster has dropped the client id of `operation`.
+    /// Notes that the cluster has dropped the client id of `operation`, or a clone has used it.
     pub(crate) fn expire(&self, operation: &Operation) {
         let mut counters = self.0.lock();
         operation.counter.state.lock().has_expired = true;
@@ -99,6 +102,8 @@ pub(crate) struct Pinned {
     counter: Mutex<Option<Arc<Counter>>>,
     /// The number of unanswered batches that contain an acquire of this series.
     batches: AtomicUsize,
+    requests: AtomicUsize,
+    was_granted: AtomicBool,
 }
 
 impl Pinned {
@@ -111,6 +116,24 @@ impl Pinned {
         let operation = counters.begin(now)?;
         *pinned = Some(Arc::clone(&operation.counter));
         Ok(operation)
+    }
+
+    pub(crate) fn mark_sent(&self) {
+        self.requests.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns the number of acquire requests of this series that may have reached a node.
+    pub(crate) fn requests(&self) -> usize {
+        self.requests.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn mark_granted(&self) {
+        self.was_granted.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns `true` if a batch has reported a grant for an acquire of this series.
+    pub(crate) fn was_granted(&self) -> bool {
+        self.was_granted.load(Ordering::SeqCst)
     }
 
     /// Returns `true` if an acquire of this series is in a batch that is still in flight.
@@ -141,6 +164,7 @@ impl Counter {
         getrandom::fill(&mut id).map_err(|error| Error::Request(error.to_string()))?;
         Ok(Self {
             id: format!("{:032x}", u128::from_be_bytes(id)),
+            process_id: std::process::id(),
             state: Mutex::new(State {
                 next: 1,
                 in_flight: BTreeSet::new(),
@@ -157,7 +181,6 @@ impl Counter {
 pub(crate) struct Operation {
     counter: Arc<Counter>,
     sequence: u64,
-    is_queued: AtomicBool,
 }
 
 impl Operation {
@@ -167,11 +190,12 @@ impl Operation {
         state.next += 1;
         state.in_flight.insert(sequence);
         drop(state);
-        Self {
-            counter,
-            sequence,
-            is_queued: AtomicBool::new(false),
-        }
+        Self { counter, sequence }
+    }
+
+    /// Begins the first operation of a new client id.
+    pub(crate) fn with_new_id() -> Result<Self, Error> {
+        Ok(Self::new(Arc::new(Counter::new(Moment::now())?)))
     }
 
     /// Begins the operation that replaces this one, or returns `None` if the client id has expired.
@@ -216,16 +240,6 @@ impl Operation {
         let mut state = self.counter.state.lock();
         state.is_known = true;
         state.heard = now;
-    }
-
-    /// Notes that a node has put this acquire in the lock's queue.
-    pub(crate) fn queued(&self, now: Moment) {
-        self.answered(now);
-        self.is_queued.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_queued(&self) -> bool {
-        self.is_queued.load(Ordering::Relaxed)
     }
 
     /// Marks the write as finished, even if a cancelled request still refers to it.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, BatchOp, Wait};
 
+use crate::backoff::jitter;
 use crate::clock::Moment;
 use crate::transport::Call;
 
@@ -25,8 +26,10 @@ const REQUEST_MAX_MIN: Duration = Duration::from_secs(3);
 /// If an acquire's connection closes after at least this long, the acquire is assumed to have been
 /// waiting for the lock. The disconnect then does not count as a failure.
 pub(crate) const QUEUED_MIN: Duration = Duration::from_secs(1);
-/// An acquire counts as failed if it has no response this long after its server-side timeout.
-const OVERDUE: Duration = Duration::from_secs(3);
+/// The longest time after the end of a wait before a new request asks for its outcome.
+const OVERDUE_MAX: Duration = Duration::from_secs(3);
+/// The longest interval between the requests of a candidate, whose node may be frozen.
+const CANDIDATE_EVERY: Duration = Duration::from_secs(4);
 /// The longest pause of a waiting acquire in the hold-off after a restore, which an operator may
 /// end at any time.
 const HOLD_OFF_POLL: Duration = Duration::from_secs(5);
@@ -45,19 +48,26 @@ pub(crate) struct QueuedAcquire {
     until: Moment,
     /// The time at which the latest acquire request times out on the server.
     server_until: Moment,
+    overdue_after: Duration,
     request_max: Duration,
+    candidate_every: Option<Duration>,
+    may_wait: bool,
     /// True if the hold-off refused the latest request. The next one waits only for the time left.
     is_held_off: bool,
 }
 
 impl QueuedAcquire {
-    pub(crate) fn new(acquire: AcquireRequest, now: Moment) -> (Self, Call) {
+    /// `timeout` is the time that the call may take after its wait.
+    pub(crate) fn new(acquire: AcquireRequest, now: Moment, timeout: Duration) -> (Self, Call) {
         let wait = acquire.wait().duration_max();
         let mut queued = Self {
             acquire,
             until: now.plus(wait),
             server_until: now.plus(wait),
+            overdue_after: OVERDUE_MAX.min(timeout / 3),
             request_max: REQUEST_MAX,
+            candidate_every: None,
+            may_wait: !wait.is_zero(),
             is_held_off: false,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
@@ -79,23 +89,36 @@ impl QueuedAcquire {
         }
     }
 
-    /// Returns `true` if the acquire waits for a held lock instead of failing immediately.
-    pub(crate) fn may_wait(&self) -> bool {
-        self.acquire.wait().duration_max() > Duration::ZERO
+    /// Makes the wait replace its requests every 3 to 4 s. With a fixed interval, candidates behind
+    /// a round-robin proxy could each reach the same node every time.
+    pub(crate) fn set_candidate(&mut self) {
+        self.candidate_every = Some(CANDIDATE_EVERY.saturating_sub(jitter(CANDIDATE_EVERY / 4)));
     }
 
-    /// Returns `true` if the acquire may still be waiting for the lock, so no reply is due yet.
-    pub(crate) fn may_be_silent(&self, now: Moment) -> bool {
-        self.may_wait() && now <= self.server_until.plus(OVERDUE)
+    pub(crate) fn is_candidate(&self) -> bool {
+        self.candidate_every.is_some()
+    }
+
+    /// Returns `true` if the latest request waits for a held lock instead of failing immediately.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.may_wait
+    }
+
+    /// Returns the time by which a waiting request should have its response.
+    pub(crate) fn overdue_at(&self) -> Moment {
+        self.server_until.plus(self.overdue_after)
     }
 
     /// Returns a new acquire request if the current request is about to time out on the server, or
     /// its response is overdue. The new request keeps the waiter's position in the queue.
     pub(crate) fn renew(&mut self, now: Moment) -> Option<Call> {
+        if self.is_candidate() {
+            self.set_candidate();
+        }
         let is_due = self.until > self.server_until
             && now.plus(RENEW_BEFORE) >= self.server_until
             && now < self.until;
-        let is_overdue = self.may_wait() && now > self.server_until.plus(OVERDUE);
+        let is_overdue = self.may_wait() && now >= self.overdue_at();
         if !std::mem::take(&mut self.is_held_off) && !is_due && !is_overdue {
             return None;
         }
@@ -129,6 +152,7 @@ impl QueuedAcquire {
     pub(crate) fn next_call(&mut self, now: Moment) -> Call {
         let wait = self.until.since(now).min(self.server_wait_max());
         self.server_until = now.plus(wait);
+        self.may_wait = wait.as_millis() > 0;
         to_call(&self.acquire.clone().with_wait(Wait::lasting(wait)))
     }
 
@@ -142,11 +166,12 @@ impl QueuedAcquire {
     /// the delay is short enough that two requests are always open, so that the acquire keeps its
     /// queue position if one node fails.
     pub(crate) fn replace_after(&self, endpoints: usize) -> Duration {
-        if endpoints > 1 {
+        let usual = if endpoints > 1 {
             self.request_max * 23 / 50
         } else {
             self.request_max * 24 / 25
-        }
+        };
+        self.candidate_every.map_or(usual, |every| every.min(usual))
     }
 
     /// Lowers the request timeout after a request was cut off, probably by a proxy. `age` is the
@@ -178,7 +203,7 @@ mod tests {
             fifo: true,
             ..AcquireRequest::new("k", s(1)).with_wait(Wait::lasting(wait))
         };
-        QueuedAcquire::new(acquire, now)
+        QueuedAcquire::new(acquire, now, s(3))
     }
 
     fn wait_ms(call: &Call) -> u64 {
@@ -205,7 +230,7 @@ mod tests {
         let mut calls = vec![first];
         for second in 0..1_800 {
             let now = start.plus(s(second));
-            assert!(wait.may_be_silent(now));
+            assert!(now < wait.overdue_at());
             calls.extend(wait.renew(now));
         }
         let waits: Vec<u64> = calls.iter().map(wait_ms).collect();
@@ -223,11 +248,11 @@ mod tests {
                     ..AcquireRequest::default().with_wait(Wait::lasting(Duration::MAX))
                 };
                 let mut now = Moment::now();
-                let (mut wait, _) = QueuedAcquire::new(acquire, now);
+                let (mut wait, _) = QueuedAcquire::new(acquire, now, s(3));
                 let (mut timeout_at, mut renewals) = (now.plus(window), 0);
                 while renewals < 1_000 {
                     now = now.plus(wait.replace_after(endpoints));
-                    assert!(now.plus(TIMEOUT_MARGIN) < timeout_at && wait.may_be_silent(now));
+                    assert!(now.plus(TIMEOUT_MARGIN) < timeout_at && now < wait.overdue_at());
                     // A refusal now is a cancellation, which ends the wait.
                     assert!(wait.continue_after_refusal(now).is_none());
                     if let Some(call) = wait.renew(now) {
@@ -246,7 +271,7 @@ mod tests {
         let start = Moment::now();
         let (mut wait, _) = queued(s(60), start);
         let late = start.plus(s(64));
-        assert!(!wait.may_be_silent(late));
+        assert!(late >= wait.overdue_at());
         let last = wait.renew(late).unwrap();
         assert_eq!(wait_ms(&last), 0);
     }

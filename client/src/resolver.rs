@@ -123,11 +123,6 @@ impl Resolver {
         Err(failed(host, why, addresses))
     }
 
-    pub(crate) fn has_answer(&self, host: &str) -> bool {
-        let names = self.names.lock();
-        (names.get(host)).is_some_and(|name| !name.borrow().addresses.is_empty())
-    }
-
     /// Starts a DNS look-up of `host`, unless a look-up is running or succeeded in the last 1 s.
     fn refresh(&self, host: &str) -> watch::Receiver<Name> {
         let mut names = self.names.lock();

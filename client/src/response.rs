@@ -11,7 +11,7 @@ use crate::clock::{Moment, deadline};
 pub struct Response<T> {
     /// The parsed body.
     pub value: T,
-    /// The body as the server sent it.
+    /// The body as the server sent it, apart from the client's key prefix.
     pub body: String,
     /// The time just before the request was sent. After retries, the time of the answered attempt.
     pub sent: Moment,

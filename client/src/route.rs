@@ -1,213 +1,153 @@
-//! The order in which calls try the endpoints.
+//! The order in which calls try the nodes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
-use crate::transport::Transport;
+use crate::node::Node;
+use crate::transport::{Host, Transport};
 
-/// The interval between latency probes while the client is in use. After a failover the client
-/// returns to a nearby node within this time.
-const MEASURE_EVERY: Duration = Duration::from_mins(1);
-/// The timeout of a latency probe. A node that exceeds it is tried last.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The order of the endpoints, and the position at which the next call starts. Clones share both.
-#[derive(Clone)]
-pub(crate) struct Route(Arc<Mutex<Order>>);
+/// A ring of nodes that starts at the last node that answered. Slow nodes come last.
+pub(crate) struct Route {
+    transport: Arc<Transport>,
+    order: Mutex<Order>,
+    slowed: Notify,
+}
 
 struct Order {
-    endpoints: Vec<usize>,
-    /// The position in `endpoints` that the next call tries first.
-    first: usize,
+    /// Each host with the number of its nodes in the ring.
+    hosts: Vec<(Arc<Host>, usize)>,
+    ring: Vec<Stop>,
     /// The time of the last sort by latency, or of the last switch away from a busy node.
     sorted: Option<Moment>,
 }
 
-/// The sort key for choosing a node: the preferred region first, then the lowest round-trip time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Distance {
-    is_other_region: bool,
-    round_trip: Duration,
+struct Stop {
+    node: Arc<Node>,
+    /// The time of the latest late or failed request, unless the node has answered since.
+    slow_at: Option<Moment>,
 }
 
-impl Distance {
-    /// The sort key of a node that did not respond to the latency probe. It sorts last.
-    const UNKNOWN: Self = Self {
-        is_other_region: true,
-        round_trip: Duration::MAX,
-    };
+impl Order {
+    fn position(&self, node: &Arc<Node>) -> Option<usize> {
+        self.ring
+            .iter()
+            .position(|stop| Arc::ptr_eq(&stop.node, node))
+    }
 }
 
 impl Route {
-    /// Creates a round-robin order of `endpoints` indices that starts at the index `first`.
-    pub(crate) fn new(endpoints: usize, first: usize) -> Self {
-        Self(Arc::new(Mutex::new(Order {
-            endpoints: (0..endpoints).collect(),
-            first,
-            sorted: None,
-        })))
-    }
-
-    /// Returns the first endpoint for which `is_free` is true, in the current round-robin order.
-    pub(crate) fn next(&self, is_free: impl Fn(usize) -> bool) -> Option<usize> {
-        let order = self.0.lock();
-        let (after, from) = order.endpoints.split_at(order.first);
-        let mut round = from.iter().chain(after).copied();
-        round.find(|endpoint| is_free(*endpoint))
-    }
-
-    /// Makes later calls start at `endpoint`, which responded to a request sent at `sent`. Has no
-    /// effect if the endpoints were reordered after `sent`.
-    pub(crate) fn prefer(&self, endpoint: usize, sent: Moment) {
-        let mut order = self.0.lock();
-        if order.sorted.is_some_and(|sorted| sent <= sorted) {
-            return;
-        }
-        let at = order.endpoints.iter().position(|other| *other == endpoint);
-        order.first = at.unwrap_or(order.first);
-    }
-
-    /// Makes later calls start at the next endpoint, if they would start at the failed `endpoint`.
-    pub(crate) fn avoid(&self, endpoint: usize) {
-        let mut order = self.0.lock();
-        if order.endpoints[order.first] == endpoint {
-            order.first = (order.first + 1) % order.endpoints.len();
-        }
-    }
-
-    /// Makes later calls start at the next endpoint. Responses to requests that are already in
-    /// flight do not undo the switch.
-    pub(crate) fn advance(&self) {
-        let mut order = self.0.lock();
-        order.first = (order.first + 1) % order.endpoints.len();
-        order.sorted = Some(Moment::now());
-    }
-
-    fn sort(&self, distances: &[Distance]) {
-        let mut order = self.0.lock();
-        order.endpoints.sort_by_key(|endpoint| distances[*endpoint]);
-        order.first = 0;
-        order.sorted = Some(Moment::now());
-    }
-}
-
-/// Sorts the endpoints in the background: the preferred region first, then by round-trip time.
-pub(crate) struct Nearest {
-    region: Arc<str>,
-    measured: Mutex<Option<Moment>>,
-}
-
-impl Nearest {
-    pub(crate) fn new(region: &str) -> Self {
-        Self {
-            region: region.into(),
-            measured: Mutex::new(None),
-        }
-    }
-
-    /// Probes the latency of all nodes in the background, at most once per [`MEASURE_EVERY`].
-    pub(crate) fn measure(
-        &self,
+    /// Creates a ring that starts at the endpoint with the index `first`.
+    pub(crate) fn new(
         transport: &Arc<Transport>,
         endpoints: &[Endpoint],
-        route: &Route,
-    ) {
-        let now = Moment::now();
-        let mut measured = self.measured.lock();
-        if measured.is_some_and(|at| now.since(at) < MEASURE_EVERY) {
-            return;
-        }
-        *measured = Some(now);
-        let probes: Vec<_> = endpoints
-            .iter()
-            .map(|endpoint| {
-                let (transport, endpoint) = (Arc::clone(transport), endpoint.clone());
-                let region = Arc::clone(&self.region);
-                tokio::spawn(async move { distance(&transport, &endpoint, &region).await })
-            })
-            .collect();
-        let route = route.clone();
-        tokio::spawn(async move {
-            let mut distances = Vec::new();
-            for probe in probes {
-                distances.push(probe.await.unwrap_or(Distance::UNKNOWN));
+        first: usize,
+    ) -> Arc<Self> {
+        let host = |endpoint: &Endpoint| (Arc::new(Host::new(endpoint.clone())), 0);
+        let mut hosts: Vec<_> = endpoints.iter().map(host).collect();
+        hosts.rotate_left(first);
+        Arc::new(Self {
+            transport: Arc::clone(transport),
+            order: Mutex::new(Order {
+                hosts,
+                ring: Vec::new(),
+                sorted: None,
+            }),
+            slowed: Notify::new(),
+        })
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.current().ring.len()
+    }
+
+    /// Returns the best node of all.
+    pub(crate) fn first(&self) -> Arc<Node> {
+        self.next(|_| true).expect("a client has an endpoint")
+    }
+
+    /// Returns the first eligible node that is not slow, or else the least recently marked.
+    pub(crate) fn next(&self, is_eligible: impl Fn(&Arc<Node>) -> bool) -> Option<Arc<Node>> {
+        let order = self.current();
+        let eligible = order.ring.iter().filter(|stop| is_eligible(&stop.node));
+        let best = eligible.min_by_key(|stop| stop.slow_at)?;
+        Some(Arc::clone(&best.node))
+    }
+
+    /// Makes later calls start at `node`, which has answered a request from the time `sent`, unless
+    /// the nodes were reordered since.
+    pub(crate) fn prefer(&self, node: &Arc<Node>, sent: Moment) {
+        let mut order = self.order.lock();
+        if let Some(at) = order.position(node) {
+            order.ring[at].slow_at = None;
+            if order.sorted.is_none_or(|sorted| sorted < sent) {
+                order.ring.rotate_left(at);
             }
-            route.sort(&distances);
-        });
-    }
-}
-
-async fn distance(transport: &Transport, endpoint: &Endpoint, region: &str) -> Distance {
-    if transport.resolve(endpoint).await.is_err() {
-        return Distance::UNKNOWN;
-    }
-    let both = async {
-        // The first request may have to open a connection.
-        transport.probe(endpoint).await?;
-        transport.probe(endpoint).await
-    };
-    match tokio::time::timeout(PROBE_TIMEOUT, both).await {
-        Ok(Some(probe)) => Distance {
-            is_other_region: probe.region != region,
-            round_trip: probe.round_trip,
-        },
-        _ => Distance::UNKNOWN,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn near(is_other_region: bool, ms: u64) -> Distance {
-        Distance {
-            is_other_region,
-            round_trip: Duration::from_millis(ms),
         }
     }
 
-    /// The whole round, as a call tries it.
-    fn round(route: &Route) -> Vec<usize> {
-        let mut tried = Vec::new();
-        while let Some(next) = route.next(|endpoint| !tried.contains(&endpoint)) {
-            tried.push(next);
+    pub(crate) fn mark_slow(&self, node: &Arc<Node>) {
+        let mut order = self.order.lock();
+        if let Some(at) = order.position(node)
+            && order.ring[at].slow_at.replace(Moment::now()).is_none()
+        {
+            drop(order);
+            self.slowed.notify_waiters();
         }
-        tried
     }
 
-    #[test]
-    fn a_call_begins_after_the_endpoint_that_failed() {
-        let route = Route::new(3, 1);
-        assert_eq!(round(&route), [1, 2, 0]);
-        route.avoid(1);
-        // Another call has seen the same failure.
-        route.avoid(1);
-        assert_eq!(round(&route), [2, 0, 1]);
-        route.avoid(2);
-        assert_eq!(round(&route), [0, 1, 2]);
-        route.prefer(2, Moment::now());
-        assert_eq!(round(&route), [2, 0, 1]);
+    pub(crate) fn is_slow(&self, node: &Arc<Node>) -> bool {
+        let order = self.order.lock();
+        order
+            .position(node)
+            .is_none_or(|at| order.ring[at].slow_at.is_some())
     }
 
-    #[test]
-    fn the_own_region_comes_first_then_the_fastest_node() {
-        let route = Route::new(4, 2);
-        let before = Moment::now();
-        route.sort(&[
-            Distance::UNKNOWN,
-            near(true, 1),
-            near(false, 9),
-            near(false, 3),
-        ]);
-        assert_eq!(round(&route), [3, 2, 1, 0]);
-        // The answer to a request that was under way meanwhile.
-        route.prefer(1, before);
-        assert_eq!(round(&route), [3, 2, 1, 0]);
-        route.avoid(3);
-        assert_eq!(round(&route), [2, 1, 0, 3]);
+    /// Waits until another node becomes slow.
+    pub(crate) fn slowed(&self) -> Notified<'_> {
+        self.slowed.notified()
+    }
+
+    /// Makes later calls start at the next node. Responses to requests that are already in flight
+    /// do not undo the switch.
+    pub(crate) fn advance(&self) {
+        let mut order = self.current();
+        order.ring.rotate_left(1);
+        order.ring[0].slow_at = None;
+        order.sorted = Some(Moment::now());
+    }
+
+    /// Sorts the nodes by their endpoints, and clears their marks.
+    pub(crate) fn sort_by_key<K: Ord>(&self, key: impl Fn(&Endpoint) -> K) {
+        let mut order = self.current();
+        order.ring.sort_by_key(|stop| key(stop.node.endpoint()));
+        for stop in &mut order.ring {
+            stop.slow_at = None;
+        }
+        order.sorted = Some(Moment::now());
+    }
+
+    /// Returns the order, with a node for each known address, or one node for an unresolved name.
+    fn current(&self) -> MutexGuard<'_, Order> {
+        let mut order = self.order.lock();
+        let Order { hosts, ring, .. } = &mut *order;
+        for (host, known) in hosts {
+            let count = host.address_count().max(1);
+            if count != *known {
+                ring.retain(|stop| {
+                    !Arc::ptr_eq(&stop.node.host, host) || stop.node.address_index < count
+                });
+                ring.extend((*known..count).map(|address_index| Stop {
+                    node: Node::new(&self.transport, host, address_index),
+                    slow_at: None,
+                }));
+                *known = count;
+            }
+        }
+        order
     }
 }

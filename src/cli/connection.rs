@@ -17,8 +17,11 @@ use super::target::{CONTEXT_VARIABLE, Selection, Target, URL_VARIABLE};
 
 /// Response timeout for commands that query every node.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(3);
+/// The time by which an unconfirmed release delays the exit of a command.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const API_KEY: &str = "EVERMIND_API_KEY";
+const API_KEY_FILE: &str = "EVERMIND_API_KEY_FILE";
 const CA_FILE: &str = "EVERMIND_CA_FILE";
 
 /// The cluster to connect to.
@@ -69,10 +72,19 @@ impl Nodes {
     }
 
     pub(super) fn with_ca(&self, client: Client) -> Result<Client, Failure> {
-        match self.ca()? {
-            Some(pem) => client.with_ca(&pem).map_err(to_failure),
-            None => Ok(client),
-        }
+        let Some(pem) = self.ca()? else {
+            return Ok(client);
+        };
+        // A command may run for longer than a rotation of the CA. A pipe can be read only once.
+        let client = match (self.ca_file()?, self.context()?) {
+            (Some(file), _) if file.is_file() => client.with_ca_file(file),
+            (None, Some((name, context))) => {
+                let (name, urls) = (name.to_owned(), context.urls.clone());
+                client.with_ca_source(&pem, move || Contexts::current_ca(&name, &urls))
+            }
+            _ => client.with_ca(&pem),
+        };
+        client.map_err(to_failure)
     }
 
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig, Failure> {
@@ -206,9 +218,25 @@ impl Connection {
         self.api_key.is_some() || self.api_key_file.is_some()
     }
 
+    /// Returns the file that the API key comes from, if it can be read again.
+    fn reloadable_key_file(&self) -> Result<Option<PathBuf>, Failure> {
+        let file = if self.has_api_key_flag() {
+            self.api_key_file.clone()
+        } else {
+            self.nodes.variables()?(API_KEY_FILE).map(PathBuf::from)
+        };
+        Ok(file.filter(|file| file.is_file()))
+    }
+
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let client = Client::new(self.nodes.urls()?, &self.api_key()?).map_err(to_failure)?;
-        self.nodes.trusted_by(client)
+        let (urls, api_key) = (self.nodes.urls()?, self.api_key()?);
+        let client = match self.reloadable_key_file()? {
+            Some(file) => Client::from_key_file(urls, file),
+            None => Client::new(urls, &api_key),
+        };
+        let client = client.map_err(to_failure)?.patient();
+        self.nodes
+            .trusted_by(client.with_release_timeout(RELEASE_TIMEOUT))
     }
 
     /// Returns the variables with which another `evermind` process gets this connection.

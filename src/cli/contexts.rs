@@ -58,6 +58,16 @@ impl Contexts {
         path().map_or_else(|_| Ok(Self::default()), |path| Self::load_from(&path))
     }
 
+    /// Reads the CA of the context `name` again, without warnings. Returns `None` if the context has
+    /// none of `urls` any more, because it may then describe another cluster.
+    pub(super) fn current_ca(name: &str, urls: &[String]) -> Option<Vec<u8>> {
+        let path = path().ok().filter(|path| path.is_file())?;
+        let mut contexts: Self = toml::from_str(&fs::read_to_string(path).ok()?).ok()?;
+        let context = contexts.by_name.remove(name)?;
+        let is_same = context.urls.iter().any(|url| urls.contains(url));
+        context.ca.filter(|_| is_same).map(String::into_bytes)
+    }
+
     /// Reads the contexts file, applies `change`, and saves the result durably with mode 0600.
     /// Saves nothing if `change` fails. Other writers wait, so `change` must not use the network.
     pub(crate) fn update<T>(

@@ -20,8 +20,8 @@ const FOREVER: Duration = Duration::from_millis(u64::MAX / 2);
 
 /// Acquires a lock with `attempt`, and explains a long wait on stderr.
 ///
-/// The client gives up after 30 s of failures. This function then tries again if the wait has no
-/// time limit.
+/// The client does not retry every temporary error, such as a node's internal error. This function
+/// then tries again if the wait has no time limit.
 pub(crate) async fn acquire<T>(
     client: &Client,
     request: &AcquireRequest,

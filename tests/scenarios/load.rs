@@ -152,7 +152,7 @@ impl Load {
     }
 
     fn client(&self, ca: &str) -> Client {
-        let client = Client::new(&self.urls, &self.api_key).unwrap();
+        let client = Client::new(&self.urls, &self.api_key).unwrap().patient();
         if ca.is_empty() {
             return client;
         }

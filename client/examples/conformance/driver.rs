@@ -45,6 +45,7 @@ impl Driver {
         state.cancels.insert(command.id.clone(), cancel);
         let until = command.until.as_ref().map(|id| state.leases[id].clone());
         let routine = command.inside.as_ref().map(|id| state.routines[id].clone());
+        let is_spawned = command.spawned;
         let driver = Arc::clone(self);
         let task: Task = Box::pin(async move {
             let lost = async {
@@ -66,6 +67,9 @@ impl Driver {
             drop(running);
         });
         match routine {
+            Some(routine) if is_spawned => {
+                drop(routine.send(Box::pin(async { drop(tokio::spawn(task)) })))
+            }
             Some(routine) => drop(routine.send(task)),
             None => drop(tokio::spawn(task)),
         }
@@ -80,6 +84,7 @@ impl Driver {
             "acquire" => {
                 let grant = client.acquire(&command.request()).await?;
                 return Ok(json!({ "remaining": ms(grant.deadline().left()),
+                    "key": grant.value.config.key,
                     "fencingToken": grant.value.fencing_token, "uuid": grant.value.config.uuid }));
             }
             "extend" => {
@@ -192,7 +197,7 @@ impl Driver {
                 .insert(command.id.clone(), lock.lease().clone());
         }
         let fields = json!({ "fencingToken": lock.fencing_token(), "fenceFrom": lock.fence_from(),
-            "uuid": lock.uuid(), "remaining": ms(lock.remaining()) });
+            "key": lock.keys()[0], "uuid": lock.uuid(), "remaining": ms(lock.remaining()) });
         report(&command.id, "ok", fields);
         let mut nested: Vec<Task> = Vec::new();
         let ended = poll_fn(|context| {

@@ -1,12 +1,12 @@
 //! The driver of the conformance suite: translates JSON lines into calls of the client. The protocol
 //! is described in `tests/conformance/README.md`.
 
+mod connect;
 mod driver;
 mod messages;
 
 use std::sync::Arc;
 
-use evermind_client::Client;
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -24,13 +24,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Ok(());
     };
     let connect: Command = serde_json::from_str(&line)?;
-    let mut client = Client::new(&connect.endpoints, &connect.api_key)?;
-    // The fault matrix uses TLS.
-    if let Some(file) = std::env::var_os("EVERMIND_CA_FILE") {
-        client = client.with_ca(&std::fs::read(file)?)?;
-    }
-    let driver = Arc::new(Driver::new(client));
-    report(&connect.id, "ok", json!({ "batches": true }));
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
+    let driver = Arc::new(Driver::new(connect::client(&connect)?));
+    report(
+        &connect.id,
+        "ok",
+        json!({ "batches": true, "refusesReentry": true }),
+    );
 
     // Each command holds a sender until it has finished.
     let (running, mut all_finished) = mpsc::channel::<()>(1);

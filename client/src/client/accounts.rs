@@ -24,7 +24,7 @@ impl Client {
             creates: Some("an API key"),
             ..Call::new(Method::POST, "/api-key").json(request)
         };
-        parse(self.send(call, None).await?)
+        parse(self.send(call).await?)
     }
 
     /// Returns the licence that a licence key belongs to, with its usage and its API keys.
@@ -39,7 +39,7 @@ impl Client {
             authorization,
             ..Call::get("/api-key")
         };
-        parse(self.send(call, None).await?)
+        parse(self.send(call).await?)
     }
 
     /// Deletes an API key of the licence. Deleting it again succeeds.
@@ -70,11 +70,11 @@ impl Client {
             creates: Some("a licence"),
             ..Call::new(Method::POST, "/admin/licences").json(licence)
         };
-        parse(self.send(call, None).await?)
+        parse(self.send(call).await?)
     }
 
     /// Returns a page of up to 1000 licences, ordered by id. `cursor` comes from the previous page.
-    /// Fails if the admin token is rejected, or no node answers within 30 s.
+    /// Fails if the admin token is rejected, or no node answers in time.
     pub async fn licences(&self, cursor: Option<&str>) -> Result<Response<LicencesPage>, Error> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor)));
         let cursor = cursor.unwrap_or_default();

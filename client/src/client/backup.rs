@@ -9,7 +9,7 @@ use http_body_util::BodyExt as _;
 use super::Client;
 use crate::attempt::{Attempt, classify};
 use crate::error::Error;
-use crate::transport::{Call, Download, TransportError};
+use crate::transport::{Call, Download, Host, TransportError};
 
 /// A backup download in progress. Read it with [`Backup::next`].
 pub struct Backup {
@@ -28,8 +28,9 @@ impl Client {
         let call = Call::get("/admin/backup");
         let mut last = Error::NoEndpoint;
         for endpoint in self.endpoints() {
-            let begun = self.nodes.transport.download(endpoint, &call, timeout);
-            let reply = match begun.await? {
+            let host = Host::new(endpoint.clone());
+            let begun = self.nodes.transport.download(&host, 0, &call, timeout);
+            let reply = match begun.await {
                 Ok(Ok(download)) => return Ok(Backup { download, timeout }),
                 Ok(Err(reply)) => Ok(reply),
                 Err(error) => Err(error),

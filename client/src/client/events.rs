@@ -33,7 +33,9 @@ pub struct LockEvents {
 
 impl Client {
     /// Creates an event stream. It connects on the first call to [`LockEvents::next`].
-    pub fn watch(&self, watch: Watch) -> LockEvents {
+    pub fn watch(&self, mut watch: Watch) -> LockEvents {
+        watch.key = watch.key.map(|key| self.prefix.key(&key));
+        watch.prefix = self.prefix.join(&watch.prefix);
         let (sender, events) = channel(BUFFERED_MAX);
         LockEvents {
             feed: Some(Feed::new(self.clone(), watch, sender)),

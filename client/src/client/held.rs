@@ -11,7 +11,9 @@ mod holder;
 mod keep_alive;
 mod lease;
 mod locking;
+mod monitor;
 mod nested;
+mod release;
 mod renewal;
 mod session;
 

@@ -1,18 +1,100 @@
-//! Creates a client from the environment, and closes it.
+//! Creates a client, and closes it.
 
+use std::path::Path;
 use std::time::Duration;
 
-use super::Client;
+use http::HeaderValue;
+use tokio::sync::watch;
+
+use super::{Client, Role, bearer};
+use crate::clock::Moment;
+use crate::endpoint::Endpoint;
 use crate::error::Error;
+use crate::node_pool::NodePool;
+use crate::prefix::Prefix;
+use crate::reloaded::Reloaded;
 
 /// The nodes that `evermind dev` starts.
 const DEV_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
-/// The time limit for releasing a guard or closing a session. Both expire without a response.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Client {
+    /// Creates a client that authenticates with an API key. Each endpoint has the form
+    /// `http://host:port` or `https://host:port`. No connection is opened before the first call.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoEndpoint`], [`Error::Endpoint`], or [`Error::ApiKey`] if the key cannot be sent
+    /// in a header. The key is not checked against the cluster.
+    pub fn new<S: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = S>,
+        api_key: &str,
+    ) -> Result<Self, Error> {
+        let authorization = bearer(api_key).ok_or(Error::ApiKey)?;
+        Self::with(endpoints, Some(Reloaded::fixed(authorization)))
+    }
+
+    /// Creates a client whose API key is in a file, and reads the file again when it changes. A
+    /// file that is missing or empty later leaves the previous key in use.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Environment`] if the file cannot be read, and the errors of [`Client::new`].
+    pub fn from_key_file<S: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = S>,
+        path: impl AsRef<Path>,
+    ) -> Result<Self, Error> {
+        let authorization = Reloaded::file(path.as_ref(), |contents| {
+            let api_key = str::from_utf8(contents).map_err(|_| Error::ApiKey)?;
+            bearer(api_key.trim()).ok_or(Error::ApiKey)
+        })?;
+        Self::with(endpoints, Some(authorization))
+    }
+
+    /// Creates a client without an API key, for managing API keys with a licence key and for
+    /// readiness checks. Fails if `endpoints` is empty or an endpoint is not a valid URL. The
+    /// client is [patient](Client::patient).
+    pub fn without_key<S: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = S>,
+    ) -> Result<Self, Error> {
+        Self::with(endpoints, None).map(Self::patient)
+    }
+
+    /// Creates a client for the `/admin` routes. Fails if `endpoints` is empty, an endpoint is not
+    /// a valid URL, or `admin_token` is empty or cannot be sent in an HTTP header. The client is
+    /// [patient](Client::patient).
+    pub fn admin<S: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = S>,
+        admin_token: &str,
+    ) -> Result<Self, Error> {
+        let authorization = bearer(admin_token).ok_or(Error::AdminToken)?;
+        Self::with(endpoints, Some(Reloaded::fixed(authorization))).map(Self::patient)
+    }
+
+    fn with<S: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = S>,
+        authorization: Option<Reloaded<HeaderValue>>,
+    ) -> Result<Self, Error> {
+        let endpoints: Vec<Endpoint> = endpoints
+            .into_iter()
+            .map(|text| text.as_ref().parse())
+            .collect::<Result<_, _>>()?;
+        if endpoints.is_empty() {
+            return Err(Error::NoEndpoint);
+        }
+        let nodes = NodePool::new(endpoints, authorization)?;
+        Ok(Self {
+            nodes,
+            fails_fast: false,
+            closed: watch::Sender::new(None),
+            role: Role::Caller,
+            prefix: Prefix::default(),
+            checks_reentry: true,
+            release_timeout: None,
+        })
+    }
+
     /// Creates a client from the variables that `evermind dev` prints. Empty variables count as
-    /// unset.
+    /// unset. Files are read again when they change.
     ///
     /// | variable | value |
     /// | --- | --- |
@@ -30,20 +112,20 @@ impl Client {
 
     pub(super) fn from_variables(read: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let variable = |name: &str| read(name).filter(|value| !value.is_empty());
-        let file = |name: &str| {
-            let text = variable(name).map(std::fs::read_to_string).transpose();
-            text.map_err(|error| Error::Environment(format!("cannot read {name}: {error}")))
-        };
-        let api_key = match variable("EVERMIND_API_KEY") {
-            Some(api_key) => api_key,
-            None => file("EVERMIND_API_KEY_FILE")?
-                .ok_or_else(|| Error::Environment("EVERMIND_API_KEY is not set".to_owned()))?,
-        };
         let urls = variable("EVERMIND_BASE_URL").unwrap_or_else(|| DEV_URLS.to_owned());
         let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
-        let client = Self::new(urls, api_key.trim())?;
-        match file("EVERMIND_CA_FILE")? {
-            Some(pem) => client.with_ca(pem.as_bytes()),
+        let client = match (
+            variable("EVERMIND_API_KEY"),
+            variable("EVERMIND_API_KEY_FILE"),
+        ) {
+            (Some(api_key), _) => Self::new(urls, api_key.trim())?,
+            (None, Some(path)) => Self::from_key_file(urls, path)?,
+            (None, None) => {
+                return Err(Error::Environment("EVERMIND_API_KEY is not set".to_owned()));
+            }
+        };
+        match variable("EVERMIND_CA_FILE") {
+            Some(path) => client.with_ca_file(path),
             None => Ok(client),
         }
     }
@@ -51,43 +133,34 @@ impl Client {
     /// Closes this client and all its clones. Their calls fail with [`Error::Closed`]. Their guards
     /// and sessions signal a loss and are released, so stop using the protected resources first.
     ///
-    /// Waits about 2 s at most for all releases, including dropped guards and cancelled
-    /// acquires.
+    /// Waits for all releases, including dropped guards and cancelled acquires, for at most the
+    /// [release timeout](Client::with_release_timeout) (3 s by default), and then gives them up.
     pub async fn close(&self) {
-        self.closed.send_replace(true);
+        let timeout = self.release_timeout();
+        self.closed.send_replace(Some(Moment::now().plus(timeout)));
         // A future that is no longer polled would keep its receiver for ever.
-        let _ = tokio::time::timeout(CLEANUP_TIMEOUT * 11 / 10, self.closed.closed()).await;
+        let _ = tokio::time::timeout(timeout, self.closed.closed()).await;
+    }
+
+    pub(super) fn release_timeout(&self) -> Duration {
+        self.release_timeout.unwrap_or(self.nodes.timeout)
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.borrow().is_some()
     }
 
     pub(super) fn until_closed(&self) -> impl Future<Output = ()> + use<> {
         let closed = self.closed.clone();
         async move {
-            let _ = closed.subscribe().wait_for(|is_closed| *is_closed).await;
+            let _ = closed.subscribe().wait_for(Option::is_some).await;
         }
     }
 
-    /// Returns a clone for releases, which must still be sent while the client closes.
-    pub(super) fn for_cleanup(&self) -> Self {
-        Self {
-            fails_fast: false,
-            is_cleanup: true,
-            ..self.clone()
-        }
-    }
-
-    /// Limits a release or a close to 2 s.
-    pub(super) async fn briefly<T>(
-        &self,
-        call: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let outcome = tokio::time::timeout(CLEANUP_TIMEOUT, call).await;
-        outcome.unwrap_or_else(|_| {
-            let endpoints: Vec<_> = self.endpoints().iter().map(ToString::to_string).collect();
-            Err(Error::Unreachable {
-                endpoint: endpoints.join(", "),
-                why: "no response within 2 s".to_owned(),
-                connect_error: None,
-            })
-        })
+    /// Waits until [`Client::close`] gives up the pending releases.
+    pub(super) async fn until_close_ends(&self) {
+        self.until_closed().await;
+        let left = self.closed.borrow().map(Moment::left);
+        tokio::time::sleep(left.unwrap_or_default()).await;
     }
 }

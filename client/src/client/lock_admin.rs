@@ -7,6 +7,7 @@ use http::Method;
 
 use super::{Call, Client, encode, parse};
 use crate::error::Error;
+use crate::prefix::Prefix;
 use crate::response::Response;
 
 /// Identifies a lock in administrative calls.
@@ -24,8 +25,9 @@ pub struct LockOf<'a> {
 impl LockOf<'_> {
     /// Returns the path and query for this lock in `collection`, such as `locks` or `waiters`.
     /// `rest` is appended to the path. The key is in the query, because proxies rewrite paths.
-    fn target(&self, collection: &str, rest: &str) -> String {
-        let key = encode(self.key);
+    fn target(&self, prefix: &Prefix, collection: &str, rest: &str) -> String {
+        let key = prefix.key(self.key);
+        let key = encode(&key);
         match self.identity.map(encode) {
             Some(identity) => format!("/admin/{collection}/{identity}{rest}?key={key}"),
             None => format!("/v1/{collection}{rest}?key={key}"),
@@ -40,7 +42,7 @@ impl Client {
     ///
     /// [`Code::LockNotFound`](crate::Code::LockNotFound) if the lock is free.
     pub async fn lock_of(&self, lock: LockOf<'_>) -> Result<Response<LockInfo>, Error> {
-        let read = self.read(lock.target("locks", "")).await;
+        let read = self.read(lock.target(&self.prefix, "locks", "")).await;
         read.map_err(|error| error.about(&[lock.key]))
     }
 
@@ -54,7 +56,7 @@ impl Client {
     ) -> Result<Response<WaitersPage>, Error> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor)));
         let limit = limit.map(|limit| format!("&limit={limit}"));
-        let mut path = lock.target("waiters", "");
+        let mut path = lock.target(&self.prefix, "waiters", "");
         path.extend(cursor.into_iter().chain(limit));
         self.read(path)
             .await
@@ -64,7 +66,7 @@ impl Client {
     /// Returns the chain of holders that block a lock, and the deadlock that its waiters are in or
     /// behind. A free lock has an empty chain. Fails if the credentials are rejected.
     pub async fn blockers(&self, lock: LockOf<'_>) -> Result<Response<Blockers>, Error> {
-        let read = self.read(lock.target("blockers", "")).await;
+        let read = self.read(lock.target(&self.prefix, "blockers", "")).await;
         read.map_err(|error| error.about(&[lock.key]))
     }
 
@@ -106,10 +108,10 @@ impl Client {
         fencing_token: u64,
         reason: &str,
     ) -> Result<Response<ForceReleased>, Error> {
-        let path = lock.target("locks", "");
+        let path = lock.target(&self.prefix, "locks", "");
         let reason = encode(reason);
         let path = format!("{path}&fencingToken={fencing_token}&reason={reason}");
-        parse(self.send(Call::new(Method::DELETE, path), None).await?)
+        parse(self.send(Call::new(Method::DELETE, path)).await?)
             .map_err(|error| error.about(&[lock.key]))
     }
 
@@ -134,8 +136,9 @@ impl Client {
             limit,
             soft_fail: false,
         };
-        let call = Call::new(Method::PATCH, semaphore.target("locks", "")).json(&request);
-        parse(self.send(call, None).await?).map_err(|error| error.about(&[semaphore.key]))
+        let call =
+            Call::new(Method::PATCH, semaphore.target(&self.prefix, "locks", "")).json(&request);
+        parse(self.send(call).await?).map_err(|error| error.about(&[semaphore.key]))
     }
 
     /// Removes a waiter from the lock's queue, given its `ticket` from [`Client::waiters`]. The
@@ -146,7 +149,7 @@ impl Client {
     /// [`Code::WaiterNotFound`](crate::Code::WaiterNotFound) if the waiter has left the queue,
     /// including when an earlier attempt of this call evicted it.
     pub async fn evict_waiter(&self, lock: LockOf<'_>, ticket: u64) -> Result<(), Error> {
-        let path = lock.target("waiters", &format!("/{ticket}"));
+        let path = lock.target(&self.prefix, "waiters", &format!("/{ticket}"));
         self.execute(Call::new(Method::DELETE, path))
             .await
             .map_err(|error| error.about(&[lock.key]))

@@ -116,12 +116,8 @@ async fn last_health(transport: &Transport, endpoint: &Endpoint, end: Moment) ->
 }
 
 async fn health(transport: &Transport, endpoint: &Endpoint, timeout: Duration) -> Health {
-    let Ok(outcome) = transport
-        .send(endpoint, &Call::get("/readyz"), timeout)
-        .await
-    else {
-        return Health::Usable;
-    };
+    let call = Call::get("/readyz");
+    let outcome = transport.send_direct(endpoint, &call, timeout).await;
     let Attempt::Failed(failure) = classify(outcome, endpoint) else {
         return Health::Usable;
     };

@@ -26,7 +26,10 @@ impl Client {
         endpoint: &Endpoint,
         prefix: &str,
     ) -> Result<Response<RetryCosts>, Error> {
-        let path = format!("/v1/optimize?goal=cost&prefix={}", encode(prefix));
+        let path = format!(
+            "/v1/optimize?goal=cost&prefix={}",
+            encode(&self.prefix.join(prefix))
+        );
         parse(self.get_once(endpoint, &path).await?)
     }
 
@@ -37,7 +40,10 @@ impl Client {
         endpoint: &Endpoint,
         prefix: &str,
     ) -> Result<Response<LockStatistics>, Error> {
-        let path = format!("/v1/stats/keys?limit=1000&prefix={}", encode(prefix));
+        let path = format!(
+            "/v1/stats/keys?limit=1000&prefix={}",
+            encode(&self.prefix.join(prefix))
+        );
         parse(self.get_once(endpoint, &path).await?)
     }
 
@@ -48,7 +54,7 @@ impl Client {
         endpoint: &Endpoint,
         key: &str,
     ) -> Result<Response<Arrivals>, Error> {
-        let path = format!("/v1/stats/arrivals?key={}", encode(key));
+        let path = format!("/v1/stats/arrivals?key={}", encode(&self.prefix.key(key)));
         parse(self.get_once(endpoint, &path).await?)
     }
 
@@ -77,13 +83,14 @@ impl Client {
         endpoint: &Endpoint,
         mut call: Call,
     ) -> Result<Reply, Error> {
-        // A load balancer that forwards connections can then choose another node for the next call.
-        call.closes = true;
         call.is_for_any_cluster = true;
         let timeout = self.nodes.response_timeout;
-        let outcome = self.nodes.transport.send(endpoint, &call, timeout);
-        match classify(outcome.await?, endpoint) {
-            Attempt::Answered(reply) => Ok(reply),
+        let outcome = self.nodes.transport.send_direct(endpoint, &call, timeout);
+        match classify(outcome.await, endpoint) {
+            Attempt::Answered(reply) => Ok(Reply {
+                body: self.prefix.strip(reply.body),
+                ..reply
+            }),
             Attempt::Forgotten(problem) => Err(Error::Refused(Box::new(problem))),
             Attempt::Fatal(error) => Err(error),
             Attempt::Failed(failure) => Err(failure.error),

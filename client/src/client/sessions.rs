@@ -8,6 +8,7 @@ use http::Method;
 use super::{Call, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
+use crate::transport::LaneKind;
 
 /// Selects the sessions to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +55,11 @@ impl Client {
             owner: owner.map(str::to_owned),
             ..SessionRequest::default()
         };
-        let open = || self.operation(Call::new(Method::POST, "/v1/sessions"), &request);
+        let call = Call {
+            needs_new_id: true,
+            ..Call::new(Method::POST, "/v1/sessions")
+        };
+        let open = || self.operation(call.clone(), &request);
         match open().await {
             // An earlier response was lost, and the session that it opened is gone. Nobody received
             // that session's id, so it is safe to open a new session.
@@ -79,7 +84,7 @@ impl Client {
     /// released.
     pub async fn keep_session(&self, id: &str) -> Result<Response<Session>, Error> {
         let call = session_call(Call::batchable(BatchOp::KeepAlive), id);
-        let kept: Response<Session> = parse(self.send(call, None).await?)?;
+        let kept: Response<Session> = parse(self.send(call).await?)?;
         if kept.value.prefer_other_node {
             self.nodes.move_on();
         }
@@ -87,9 +92,12 @@ impl Client {
     }
 
     /// Closes a session and releases its locks. Returns `false` if the session is expired, closed
-    /// or unknown. Fails if the API key is rejected, or no node answers within 30 s.
+    /// or unknown. Fails if the API key is rejected, or no node answers in time.
     pub async fn close_session(&self, id: &str) -> Result<bool, Error> {
-        let call = Call::new(Method::POST, "/v1/sessions/close");
+        let call = Call {
+            lane: LaneKind::Releases,
+            ..Call::new(Method::POST, "/v1/sessions/close")
+        };
         self.send_close(session_call(call, id)).await
     }
 

@@ -3,6 +3,7 @@
 mod accounts;
 mod batch_node;
 mod batches;
+mod bounds;
 mod dns;
 mod events;
 mod held;
@@ -29,7 +30,7 @@ const GRANTED: &str = r#"{"acquired":true,"lockAcquisitionAttempts":1,"config":{
 
 fn client(nodes: &[&Node]) -> Client {
     let urls = nodes.iter().map(|node| &node.url);
-    Client::new(urls, "evk_test").unwrap().in_order()
+    Client::new(urls, "evk_test").unwrap().patient().in_order()
 }
 
 fn key_request() -> ApiKeyRequest {
@@ -121,11 +122,11 @@ async fn a_client_moves_on_once_if_its_node_asks_for_that() {
     let first = Node::new(vec![busy(), busy()]).await;
     let second = Node::new(vec![busy(), busy()]).await;
     let client = client(&[&first, &second]);
-    let before = Moment::now();
+    let (busy_node, before) = (client.nodes.route.first(), Moment::now());
     for _ in 0..3 {
         client.keep_session("evs_1").await.unwrap();
         // The response to an older request must not lead back.
-        client.nodes.prefer(0, before);
+        client.nodes.prefer(&busy_node, before);
     }
     assert_eq!((first.seen().len(), second.seen().len()), (1, 2));
 }

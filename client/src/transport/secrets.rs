@@ -37,7 +37,7 @@ impl Secrets {
     }
 
     /// Redacts the body of an error response. A success is the caller's data, and stays unchanged.
-    pub(super) fn redact_body(&self, status: u16, body: Bytes) -> Bytes {
+    pub(crate) fn redact_body(&self, status: u16, body: Bytes) -> Bytes {
         if matches!(status, 200 | 201) {
             return body;
         }

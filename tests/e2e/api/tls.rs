@@ -133,8 +133,14 @@ fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     cluster.bootstrap();
     let ca = fs::read(tls.join("ca.crt")).unwrap();
     let urls = cluster.urls().replace("http://", "https://");
-    let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
-    let client = client.with_ca(&ca).unwrap();
+    let client = Client::new(urls.split(','), &cluster.api_key)
+        .unwrap()
+        .patient();
+    // The CA file changes while the client exists, as in a rotation.
+    let ca_file = cluster.dir().join("client-ca.crt");
+    fs::write(&ca_file, own_ca("former").pem()).unwrap();
+    let client = client.with_ca_file(&ca_file).unwrap();
+    fs::write(&ca_file, ca).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let request = AcquireRequest::new("k", Duration::from_mins(1));
     let grant = runtime.block_on(client.acquire(&request)).unwrap();

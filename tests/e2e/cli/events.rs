@@ -29,7 +29,9 @@ fn next(watching: &Running) -> Value {
 fn every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
     let cluster = TestCluster::start();
     let urls = cluster.urls();
-    let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
+    let client = Client::new(urls.split(','), &cluster.api_key)
+        .unwrap()
+        .patient();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cycle = |key: &str| {
         let wanted = AcquireRequest {

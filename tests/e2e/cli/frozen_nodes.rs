@@ -17,7 +17,10 @@ const UNAVAILABLE: i32 = 69;
 fn client_at(cluster: &TestCluster, first: u64) -> Client {
     let order = [first, first % 3 + 1, (first + 1) % 3 + 1];
     let urls = order.map(|id| format!("http://{}", cluster.node(id).http));
-    Client::new(urls, &cluster.api_key).unwrap().in_order()
+    Client::new(urls, &cluster.api_key)
+        .unwrap()
+        .patient()
+        .in_order()
 }
 
 fn acquire(key: &str, wait: Duration) -> AcquireRequest {

@@ -66,7 +66,9 @@ impl Seen {
 /// An application that uses the Rust client. Two of them share each lock.
 fn library_client(cluster: &TestCluster, number: u64, seen: &Seen) -> Result<(), String> {
     let urls = cluster.urls();
-    let client = Client::new(urls.split(','), &cluster.api_key).unwrap();
+    let client = Client::new(urls.split(','), &cluster.api_key)
+        .unwrap()
+        .patient();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().unwrap();
     let key = format!("shared-{}", number / 2);

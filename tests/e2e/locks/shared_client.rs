@@ -14,7 +14,9 @@ const TASKS: u64 = 200;
 #[test]
 fn hundreds_of_waiting_tasks_block_no_renewal_and_no_release() {
     let cluster = TestCluster::start();
-    let client = Client::new(cluster.urls().split(','), &cluster.api_key).unwrap();
+    let client = Client::new(cluster.urls().split(','), &cluster.api_key)
+        .unwrap()
+        .patient();
     let request = |key: &str, lease_s| {
         AcquireRequest::new(key, Duration::from_secs(lease_s))
             .with_wait(Wait::lasting(Duration::MAX))

@@ -137,6 +137,7 @@ impl System for Evermind {
         let nodes = (0..self.addresses.len()).map(|number| self.node_of(number));
         let urls = nodes.map(|node| format!("http://{}", self.addresses[node]));
         let client = evermind_client::Client::new(urls, API_KEY)?
+            .patient()
             .in_order()
             .with_batching(kind == Kind::EvermindShared);
         let caller = |_| Caller::Shared {

@@ -12,6 +12,7 @@ use crate::backoff::Backoff;
 use crate::client::refused;
 use crate::clock::Moment;
 use crate::error::Error;
+use crate::node::Node;
 use crate::node_pool::NodePool;
 use crate::transport::{Call, Download};
 
@@ -26,65 +27,72 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
     let mut requests = JoinSet::new();
     let mut backoff = Backoff::default();
     let mut next_at = Instant::now();
-    // The endpoint of the latest request, until that request fails.
-    let mut awaited = None;
-    // Set by the first `cursor_gone`: the endpoints that may still have the events.
-    let mut untried: Option<Vec<usize>> = None;
+    // The node of the latest request, until that request fails.
+    let mut awaited: Option<Arc<Node>> = None;
+    // Empty until the first `cursor_gone`. From then on, each node is asked only once.
+    let mut asked: Vec<Arc<Node>> = Vec::new();
     loop {
         let finished = tokio::select! {
             biased;
             Some(finished) = requests.join_next() => finished,
             () = sleep_until(next_at) => {
-                if let Some(silent) = awaited {
-                    nodes.route.avoid(silent);
+                if let Some(silent) = &awaited {
+                    nodes.route.mark_slow(silent);
                 }
-                let is_untried = |index| untried.as_ref().is_none_or(|all| all.contains(&index));
-                let Some(index) = nodes.route.next(is_untried) else {
+                let is_untried = |node: &_| !asked.iter().any(|other| Arc::ptr_eq(other, node));
+                let Some(node) = nodes.route.next(is_untried) else {
                     return Ok(None);
                 };
-                if let Some(untried) = &mut untried {
-                    untried.retain(|other| *other != index);
+                if !asked.is_empty() {
+                    asked.push(Arc::clone(&node));
                 }
-                awaited = Some(index);
-                next_at = Instant::now() + nodes.hedge_after(call);
+                awaited = Some(Arc::clone(&node));
+                next_at = Instant::now() + nodes.hedge_after(call, 1);
                 let transport = Arc::clone(&nodes.transport);
                 let call = call.clone();
-                let endpoint = nodes.endpoints()[index].clone();
                 let timeout = nodes.response_timeout;
                 requests.spawn(async move {
                     let sent = Moment::now();
-                    (index, sent, transport.download(&endpoint, &call, timeout).await)
+                    let begun = transport.download(&node.host, node.address_index, &call, timeout);
+                    (begun.await, node, sent)
                 });
                 continue;
             }
         };
-        let (index, sent, outcome) = finished.map_err(|error| Error::Request(error.to_string()))?;
-        let reply = match outcome? {
+        let (outcome, node, sent) = finished.map_err(|error| Error::Request(error.to_string()))?;
+        let reply = match outcome {
             Ok(Ok(download)) => {
-                nodes.prefer(index, sent);
+                nodes.prefer(&node, sent);
                 return Ok(Some(download));
+            }
+            Ok(Err(reply)) if nodes.transport.has_newer_key(&reply) => {
+                asked.retain(|other| !Arc::ptr_eq(other, &node));
+                (awaited, next_at) = (None, Instant::now());
+                continue;
             }
             Ok(Err(reply)) => Ok(reply),
             Err(error) => Err(error),
         };
-        let (error, retry_after) = match classify(reply, &nodes.endpoints()[index]) {
+        let (error, retry_after) = match classify(reply, node.endpoint()) {
             Attempt::Answered(reply) => (refused(&reply), Duration::ZERO),
             Attempt::Failed(failure) => (failure.error, failure.retry_after),
             Attempt::Forgotten(problem) => return Err(Error::Refused(Box::new(problem))),
             Attempt::Fatal(error) => return Err(error),
         };
         if error.code() == Some(&Code::CursorGone) {
-            let untried = untried.get_or_insert_with(|| (0..nodes.endpoints().len()).collect());
-            untried.retain(|other| *other != index);
+            asked.push(Arc::clone(&node));
         } else if error.is_temporary() && !is_too_large(&error) {
             nodes.set_last_error(Some(&error));
-            nodes.route.avoid(index);
+            nodes.route.mark_slow(&node);
         } else {
             return Err(error);
         }
         // The failure of an earlier request does not change the schedule.
-        if awaited.take_if(|latest| *latest == index).is_some() {
-            let jitter = backoff.jitter(getrandom::u64().unwrap_or_default());
+        if awaited
+            .take_if(|latest| Arc::ptr_eq(latest, &node))
+            .is_some()
+        {
+            let jitter = backoff.next_delay();
             next_at = Instant::now() + retry_after.min(RETRY_AFTER_MAX) + jitter;
         }
     }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use evermind_protocol::{EventType, LockEvent};
 use http_body_util::BodyExt as _;
 use tokio::sync::mpsc::Sender;
@@ -14,6 +14,7 @@ use super::watch::{ReceivedEvent, Watch};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
+use crate::prefix::Prefix;
 use crate::transport::{Call, Download, reserved_names};
 
 /// A stream is reopened after this long without data. An idle node sends `progress` only every
@@ -90,7 +91,7 @@ impl Feed {
             if began.elapsed() >= STREAM_MIN {
                 backoff.reset();
             }
-            sleep(backoff.jitter(getrandom::u64().unwrap_or_default())).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -118,7 +119,8 @@ impl Feed {
             }
             unread.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(end) = unread.iter().position(|byte| *byte == b'\n') {
-                let event = parse(&unread.split_to(end + 1)).map_err(unexpected)?;
+                let line = unread.split_to(end + 1).freeze();
+                let event = parse(line, &self.client.prefix).map_err(unexpected)?;
                 if matches!(event.value.kind, EventType::Lagged | EventType::Error) {
                     // The next node either has the missed events or returns the error.
                     return Ok(());
@@ -155,8 +157,9 @@ impl Feed {
     }
 }
 
-fn parse(line: &[u8]) -> Result<ReceivedEvent, String> {
-    reserved_names::check(line)?;
+fn parse(line: Bytes, prefix: &Prefix) -> Result<ReceivedEvent, String> {
+    reserved_names::check(&line)?;
+    let line = &prefix.strip(line);
     Ok(ReceivedEvent {
         value: serde_json::from_slice(line).map_err(|error| error.to_string())?,
         body: String::from_utf8_lossy(line).trim_end().to_owned(),

@@ -40,8 +40,8 @@ impl Client {
             None => "/v1/history".to_owned(),
         };
         let mut path = match query.key {
-            Some(key) => format!("{path}?key={}", encode(key)),
-            None => format!("{path}?prefix={}", encode(query.prefix)),
+            Some(key) => format!("{path}?key={}", encode(&self.prefix.key(key))),
+            None => format!("{path}?prefix={}", encode(&self.prefix.join(query.prefix))),
         };
         let ms = |last: Duration| u64::try_from(last.as_millis()).unwrap_or(u64::MAX);
         path.extend(query.last.map(|last| format!("&last={}", ms(last))));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Code, Wait};
 
 use super::guard::LockGuard;
-use crate::client::Client;
+use crate::client::{Client, Role};
 use crate::error::Error;
 
 /// The delay before a candidate retries after a failure, on top of the client's back-off.
@@ -33,8 +33,12 @@ impl Client {
         mut on_retry: impl FnMut(&Error),
     ) -> Result<LockGuard, Error> {
         let request = request.clone().with_wait(Wait::lasting(Duration::MAX));
+        let candidate = Self {
+            role: Role::Candidate,
+            ..self.clone()
+        };
         loop {
-            match self.lock(&request).await {
+            match candidate.lock(&request).await {
                 Err(error) if error.code() == Some(&Code::LockHeld) => {}
                 Err(error) if is_transient(&error) => on_retry(&error),
                 outcome => return outcome,

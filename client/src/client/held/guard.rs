@@ -10,12 +10,12 @@ use tokio::task::JoinHandle;
 
 use super::holder::Holder;
 use super::lease::Lease;
+use super::monitor::Monitor;
 use crate::client::Client;
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
 
 const RELEASED: &str = "it was released";
-pub(super) const CLIENT_CLOSED: &str = "the client was closed";
 
 /// A held lock: its fencing token, deadline and loss signal. Clones can be passed to other tasks,
 /// and do not keep the lock held.
@@ -127,24 +127,26 @@ impl LockGuard {
     ) -> Self {
         let (release, released) = oneshot::channel();
         let (lease, closed) = (lock.lease.clone(), client.until_closed());
+        let mut monitor = Monitor::new(client, lease.clone());
+        let key = lock.keys.first().cloned();
+        // On the heap, because each future that passes it on would have room for a copy.
+        let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
-            // A lost lock is not released early: its holder may need time to stop.
-            let upkeep = async {
-                upkeep.await;
-                std::future::pending().await
-            };
-            let after = tokio::select! {
-                biased;
-                after = released => after.unwrap_or_default(),
-                () = closed => Duration::ZERO,
-                after = upkeep => after,
-            };
-            lease.give_up(CLIENT_CLOSED);
+            let after = monitor.run(upkeep, released, closed).await;
+            let after = after.and_then(Result::ok).unwrap_or_default();
             if uuid == Uuid::Adopted && !lease.was_given_up() {
                 holder.forget();
                 return Ok(());
             }
-            holder.release(after).await
+            let outcome = holder.release(after).await;
+            // The cluster may have ended the lock since its last renewal.
+            if let Err(error) = &outcome
+                && let Some(loss) = error.to_loss(key.as_deref())
+                && lease.loss().is_some_and(|end| end.reason == RELEASED)
+            {
+                monitor.report(&loss);
+            }
+            outcome
         });
         Self {
             lock,
@@ -153,14 +155,15 @@ impl LockGuard {
         }
     }
 
-    /// Releases the lock, and waits up to 2 s for the confirmation. The release continues if this
-    /// future is dropped.
+    /// Releases the lock, and waits for the confirmation for at most the
+    /// [release timeout](Client::with_release_timeout) (3 s by default). The release continues if
+    /// this future is dropped.
     ///
     /// # Errors
     ///
     /// [`Error::Lost`] if the lock was lost before the release. Any other error means that the
-    /// release is unconfirmed: the lock then expires with its lease, and a session repeats the
-    /// release.
+    /// release is unconfirmed. The client then repeats it in the background until the lease or
+    /// the session has ended, unless the lock was [adopted](Client::adopt).
     pub async fn release(self) -> Result<(), Error> {
         self.release_after(Duration::ZERO).await
     }

@@ -1,80 +1,73 @@
 //! Releases a uuid that holds a lock, or may hold it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, Grant};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 
-use super::lease::Lease;
-use super::renewal::RETRY_AFTER;
+use super::release::{Persistence, Release, Target};
 use crate::client::Client;
 use crate::error::Error;
+use crate::operations::Pinned;
 use crate::response::Response;
+
+/// The server's default for a request without a lease.
+const LEASE_DEFAULT: Duration = Duration::from_secs(10);
+/// The longest time to live of a session, for a lock whose session the client does not follow.
+const TTL_MAX: Duration = Duration::from_hours(24);
+/// The interval at which a clean-up checks whether the batch of its acquire has ended.
+const BATCH_POLL: Duration = Duration::from_millis(100);
 
 /// A uuid that may hold a lock. Dropping it releases the lock in the background.
 pub(in crate::client) struct Holder {
     release: Option<Release>,
 }
 
-/// The session of a lock.
-pub(in crate::client) struct InSession {
-    pub(super) lease: Lease,
-    /// Makes [`Session::released`](super::Session::released) wait for the release.
-    pub(super) _pending: watch::Receiver<()>,
-}
-
-struct Release {
-    client: Client,
-    /// One key is enough to release a multi-key lock.
-    key: String,
-    uuid: String,
-    after: Duration,
-    /// The lock of a session does not expire, so its release is repeated while the session lasts.
-    session: Option<InSession>,
-    /// Makes [`Client::close`] wait for the release.
-    _pending: watch::Receiver<bool>,
-}
-
 impl Holder {
     /// Creates the holder of `request`, which must have a uuid.
-    pub(super) fn new(
-        client: &Client,
-        request: &AcquireRequest,
-        session: Option<InSession>,
-    ) -> Self {
-        let release = Release {
-            client: client.for_cleanup(),
+    pub(super) fn new(client: &Client, request: &AcquireRequest, persistence: Persistence) -> Self {
+        let target = Target::Lock {
             key: request.all_keys().first().cloned().unwrap_or_default(),
             uuid: request.uuid.clone().unwrap_or_default(),
-            after: Duration::ZERO,
-            session,
-            _pending: client.closed.subscribe(),
         };
         Self {
-            release: Some(release),
+            release: Some(Release::new(client, target, persistence)),
         }
     }
 
     /// Sends an acquire whose uuid no other request uses. Releases the uuid in the background if
-    /// the acquire is cancelled, or its outcome is unknown.
+    /// the acquire is cancelled, or its outcome is unknown: by default, for the requested lease.
     pub(in crate::client) async fn acquire(
         client: &Client,
         request: &AcquireRequest,
-        session: Option<InSession>,
+        persistence: Option<Persistence>,
     ) -> Result<(Self, Response<Grant>), Error> {
-        if *client.closed.borrow() {
+        if client.is_closed() {
             return Err(Error::Closed);
         }
+        let lease = match request.lease_ms {
+            Some(lease_ms) => Duration::from_millis(lease_ms),
+            None if request.session.is_some() => TTL_MAX,
+            None => LEASE_DEFAULT,
+        };
         // With the client id of the acquire, the release tells the cluster that the acquire is
         // settled. A delayed copy of the acquire can then not be granted after the release.
         let mut client = client.clone();
-        client.nodes.pin_client_id();
-        let holder = Self::new(&client, request, session);
-        match client.send_acquire(request.clone()).await {
+        let pinned = Arc::<Pinned>::default();
+        client.nodes.pinned = Some(Arc::clone(&pinned));
+        let holder = Self::new(
+            &client,
+            request,
+            persistence.unwrap_or(Persistence::Lease(lease)),
+        );
+        match client.send_acquire(request).await {
             Ok(grant) => Ok((holder, grant)),
             Err(error) => {
-                if error.is_definite() {
+                // Only a decision about the lock reveals the outcome of earlier requests.
+                let is_decision =
+                    matches!(&error, Error::Refused(it) if matches!(it.status, 404 | 409 | 423));
+                if error.is_definite() && (is_decision || pinned.requests() <= 1) {
                     holder.forget();
                 }
                 Err(error)
@@ -87,20 +80,15 @@ impl Holder {
         self.release = None;
     }
 
-    /// Releases the lock within 2 s. In a session, an unconfirmed release continues in the
-    /// background.
+    /// Releases the lock: see [`Release::send`].
     pub(super) async fn release(mut self, after: Duration) -> Result<(), Error> {
-        let Some(release) = &mut self.release else {
+        let Some(mut release) = self.release.take() else {
             return Ok(());
         };
         release.after = after;
         // The acquire was answered, and its client id may have been idle for too long since.
         release.client.nodes.pinned = None;
-        let outcome = release.send().await;
-        if !release.must_repeat(&outcome) {
-            self.forget();
-        }
-        outcome
+        Arc::new(release).send().await
     }
 }
 
@@ -108,37 +96,30 @@ impl Drop for Holder {
     fn drop(&mut self) {
         // Without a runtime the lock expires with its lease or its session.
         if let (Some(release), Ok(runtime)) = (self.release.take(), Handle::try_current()) {
-            runtime.spawn(release.in_background());
+            runtime.spawn(clean_up(Arc::new(release)));
         }
     }
 }
 
-impl Release {
-    async fn in_background(self) {
-        loop {
-            // A cancelled acquire stays in its batch, and the node sees no disconnect. So repeat
-            // the release until one attempt has begun after the end of that batch.
-            let is_in_batch =
-                (self.client.nodes.pinned.as_ref()).is_some_and(|it| it.is_in_batch());
-            let outcome = self.send().await;
-            if !(self.must_repeat(&outcome) || (is_in_batch && is_unconfirmed(&outcome))) {
-                return;
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
+async fn clean_up(release: Arc<Release>) {
+    let client = &release.client;
+    let Some(acquire) = client
+        .nodes
+        .pinned
+        .as_ref()
+        .filter(|acquire| acquire.requests() > 0)
+    else {
+        return;
+    };
+    // A cancelled acquire stays in its batch, which the release may overtake.
+    let may_overtake = acquire.is_in_batch();
+    let outcome = Arc::clone(&release).send().await;
+    if may_overtake && outcome.is_err() {
+        while acquire.is_in_batch() && !client.is_closed() {
+            tokio::time::sleep(BATCH_POLL).await;
+        }
+        if acquire.was_granted() {
+            let _ = release.send().await;
         }
     }
-
-    async fn send(&self) -> Result<(), Error> {
-        let release = self.client.release_after(&self.key, &self.uuid, self.after);
-        self.client.briefly(release).await.map(drop)
-    }
-
-    fn must_repeat(&self, outcome: &Result<(), Error>) -> bool {
-        is_unconfirmed(outcome)
-            && (self.session.as_ref()).is_some_and(|session| session.lease.loss().is_none())
-    }
-}
-
-fn is_unconfirmed(outcome: &Result<(), Error>) -> bool {
-    outcome.as_ref().is_err_and(|error| !error.is_definite())
 }

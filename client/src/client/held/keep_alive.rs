@@ -78,6 +78,7 @@ impl Renew for KeepAlive {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::time::Duration;
 
     use serde_json::json;
@@ -97,7 +98,7 @@ mod tests {
         let now = Moment::now();
         let later = now.plus(Duration::from_hours(1));
         let is_lost = |report: &Report, token, granted| {
-            let lease = Lease::new(None, later);
+            let lease = Lease::new(None, later, &Arc::default());
             report.apply(&lease, token, granted);
             lease.loss().is_some()
         };

@@ -1,5 +1,6 @@
 //! The deadline and the loss signal of a lock or a session.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::Code;
@@ -7,10 +8,8 @@ use tokio::sync::watch;
 
 use crate::clock::Moment;
 use crate::error::Loss;
+use crate::timer::Timer;
 
-/// The maximum sleep between deadline checks. Timers stop while the machine is suspended; leases do
-/// not.
-const TICK: Duration = Duration::from_millis(200);
 const NO_RESPONSE: &str = "no response in time";
 
 /// The time for which a lock or a session is guaranteed to be held, and the signal of its loss.
@@ -22,6 +21,7 @@ pub struct Lease {
     own: watch::Sender<State>,
     /// The state of the session, if this is the lease of one of its locks.
     session: Option<watch::Sender<State>>,
+    pub(super) timer: Arc<Timer>,
 }
 
 #[derive(Debug)]
@@ -30,6 +30,7 @@ struct State {
     deadline: Moment,
     /// Set if the lease ended before its deadline.
     ended: Option<Loss>,
+    is_given_up: bool,
     /// The reason to report if the deadline passes.
     failure: Option<String>,
 }
@@ -53,19 +54,24 @@ impl State {
 
 impl Lease {
     /// Creates the lease of the lock `key`, or of a session if `key` is `None`.
-    pub(super) fn new(key: Option<String>, deadline: Moment) -> Self {
+    pub(super) fn new(key: Option<String>, deadline: Moment, timer: &Arc<Timer>) -> Self {
         let own = watch::Sender::new(State {
             key,
             deadline,
             ended: None,
+            is_given_up: false,
             failure: None,
         });
-        Self { own, session: None }
+        Self {
+            own,
+            session: None,
+            timer: Arc::clone(timer),
+        }
     }
 
     /// Creates the lease of a lock that ends with this session, and at `limit` at the latest.
     pub(super) fn of_lock(&self, key: String, limit: Moment) -> Self {
-        let mut lease = Self::new(Some(key), limit);
+        let mut lease = Self::new(Some(key), limit, &self.timer);
         lease.failed("its maximum hold time has passed".to_owned());
         lease.session = Some(self.own.clone());
         lease
@@ -111,7 +117,10 @@ impl Lease {
             if let Some(loss) = self.loss() {
                 return loss;
             }
-            let _ = tokio::time::timeout(deadline.left().min(TICK), self.moved(deadline)).await;
+            tokio::select! {
+                () = self.timer.sleep_until(deadline) => {}
+                () = self.moved(deadline) => {}
+            }
         }
     }
 
@@ -138,21 +147,30 @@ impl Lease {
 
     /// Ends the lease at the holder's request, unless it is already lost.
     pub(super) fn give_up(&self, reason: &str) {
-        self.end(None, reason);
+        self.finish(None, reason, true);
     }
 
+    /// Returns `true` if the holder has ended the lease, or its session, before any loss.
     pub(super) fn was_given_up(&self) -> bool {
-        let state = self.own.borrow();
-        state.ended.as_ref().is_some_and(|loss| loss.code.is_none())
+        let own = self.own.borrow();
+        match &self.session {
+            Some(session) if own.loss().is_none() => session.borrow().is_given_up,
+            _ => own.is_given_up,
+        }
     }
 
     /// Ends the lease now, unless it is already lost. `code` is the cluster's reason.
     pub(super) fn end(&self, code: Option<Code>, reason: &str) {
+        self.finish(code, reason, false);
+    }
+
+    fn finish(&self, code: Option<Code>, reason: &str, is_given_up: bool) {
         if self.loss().is_some() {
             return;
         }
         self.update(|state| {
             state.deadline = Moment::now();
+            state.is_given_up = is_given_up;
             state.ended = Some(Loss {
                 key: state.key.clone(),
                 code,
@@ -180,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_renewal_after_the_deadline_does_not_undo_the_loss() {
-        let lease = Lease::new(None, Moment::now());
+        let lease = Lease::new(None, Moment::now(), &Arc::default());
         lease.renewed(Moment::now().plus(HOUR));
         assert!(lease.loss().is_some() && lease.remaining().is_zero());
     }
@@ -188,7 +206,7 @@ mod tests {
     #[test]
     fn the_lock_of_a_session_ends_with_the_session_or_at_its_own_limit() {
         let now = Moment::now();
-        let session = Lease::new(None, now.plus(HOUR));
+        let session = Lease::new(None, now.plus(HOUR), &Arc::default());
         let lock = session.of_lock("k".to_owned(), now.plus(HOUR * 2));
         assert_eq!(lock.deadline(), now.plus(HOUR));
         session.renewed(now.plus(HOUR * 3));

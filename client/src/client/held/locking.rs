@@ -8,6 +8,7 @@ use super::extender::Extender;
 use super::guard::{HeldLock, LockGuard, Uuid};
 use super::holder::Holder;
 use super::lease::Lease;
+use super::release::Persistence;
 use super::{nested, renewal};
 use crate::client::{Client, normalized};
 use crate::error::Error;
@@ -20,7 +21,7 @@ impl Client {
     ///
     /// Every call is a holder of its own: a uuid in the request gets a unique suffix of 37
     /// characters. If the future is dropped or the outcome is unknown, the client releases that
-    /// uuid in the background, for up to 2 s.
+    /// uuid in the background, until that is confirmed or the lease has passed.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -61,7 +62,7 @@ impl Client {
             return Err(Error::Request("adopting a lock needs its uuid".to_owned()));
         }
         nested::check(self, &request)?;
-        let grant = self.send_acquire(request.clone()).await?;
+        let grant = self.send_acquire(&request).await?;
         self.guard(&request, &grant, None).await
     }
 
@@ -96,11 +97,12 @@ impl Client {
         let uuid = request.uuid.as_deref().unwrap_or_default();
         let mut extender = Extender::new(self, uuid, length, grant);
         let deadline = extender.confirm(grant.deadline()).await?;
-        let lease = Lease::new(request.all_keys().first().cloned(), deadline);
+        let key = request.all_keys().first().cloned();
+        let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
         let lock = HeldLock::new(request, &grant.value, lease.clone());
         let holder = match holder {
             Some(holder) => (holder, Uuid::Generated),
-            None => (Holder::new(self, request, None), Uuid::Adopted),
+            None => (Holder::new(self, request, Persistence::None), Uuid::Adopted),
         };
         let upkeep = renewal::keep(lease, length, extender);
         Ok(LockGuard::start(self, lock, holder, upkeep))

@@ -43,10 +43,14 @@ pub(super) async fn under<T>(
 
 /// Fails if `request` cannot be granted before an enclosing routine has released its lock.
 pub(super) fn check(client: &Client, request: &AcquireRequest) -> Result<(), Error> {
+    if !client.checks_reentry {
+        return Ok(());
+    }
     let blocked = ENCLOSING.try_with(|enclosing| {
         let is_blocked = |key: &&String| {
             let mut own = enclosing.iter().filter(|outer| {
                 outer.client.closed.same_channel(&client.closed)
+                    && outer.client.prefix == client.prefix
                     && outer.lock.keys().contains(key)
                     && outer.lock.lease().loss().is_none()
             });

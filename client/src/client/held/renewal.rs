@@ -7,12 +7,12 @@ use crate::client::Client;
 use crate::clock::Moment;
 use crate::error::Error;
 
-/// The delay after a failed renewal, and between the releases of a session's lock.
+/// The delay after a failed renewal or release.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The minimum delay between renewals, in case a response leaves too little of the lease.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The maximum sleep. Timers stop while the machine is suspended; leases do not.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// The time limit of one renewal, whatever the client's limit is. Another renewal follows it.
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The bounds of the delay after which an unanswered renewal is sent again.
 const HEDGE_MIN: Duration = Duration::from_millis(250);
 const HEDGE_MAX: Duration = Duration::from_secs(1);
@@ -33,23 +33,18 @@ pub(super) fn due_at(deadline: Moment, length: Duration) -> Moment {
 pub(super) fn renewing(client: &Client, length: Duration) -> Client {
     let mut client = client.clone();
     client.fails_fast = false;
+    client.nodes.timeout = TIMEOUT;
     client.nodes.hedge_renewal_after = Some((length / 10).clamp(HEDGE_MIN, HEDGE_MAX));
     client
 }
 
-/// Renews a lease of the given length until it is lost, however long the cluster is unreachable.
+/// Renews a lease of the given length until the cluster reports its end. The caller watches the
+/// deadline.
 pub(super) async fn keep(lease: Lease, length: Duration, mut request: impl Renew) {
     let mut due = due_at(lease.deadline(), length);
     loop {
-        while Moment::now() < due {
-            tokio::time::sleep(due.left().min(SLEEP_MAX)).await;
-        }
-        let outcome = tokio::select! {
-            biased;
-            _ = lease.lost() => return,
-            outcome = request.renew() => outcome,
-        };
-        due = match outcome {
+        lease.timer.sleep_until(due).await;
+        due = match request.renew().await {
             Ok(deadline) => {
                 lease.renewed(deadline);
                 due_at(deadline, length).max(Moment::now().plus(PAUSE_MIN))

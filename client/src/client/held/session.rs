@@ -1,6 +1,7 @@
 //! A session that sends its own keep-alives, and its locks.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, Code, Session as SessionResponse};
@@ -8,10 +9,12 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::guard::{CLIENT_CLOSED, HeldLock, LockGuard, Uuid};
-use super::holder::{Holder, InSession};
+use super::guard::{HeldLock, LockGuard, Uuid};
+use super::holder::Holder;
 use super::keep_alive::{KeepAlive, Report};
 use super::lease::Lease;
+use super::monitor::Monitor;
+use super::release::{Persistence, Release, Target};
 use super::{locking, renewal};
 use crate::client::Client;
 use crate::clock::{Moment, deadline};
@@ -41,7 +44,7 @@ pub struct Session {
 struct Task {
     /// Dropping it makes the task close the session.
     open: oneshot::Sender<()>,
-    closed: JoinHandle<Result<bool, Error>>,
+    closed: JoinHandle<Result<(), Error>>,
 }
 
 /// Only the opener of a session closes it.
@@ -77,33 +80,25 @@ impl Client {
     }
 
     fn keep_alive(&self, opened: Response<SessionResponse>, ttl: Duration, role: Role) -> Session {
-        let lease = Lease::new(None, opened.deadline());
+        let lease = Lease::new(None, opened.deadline(), &self.nodes.shared.timer);
         let id = opened.value.id.clone();
         let (keep_alive, reports) = KeepAlive::new(renewal::renewing(self, ttl), opened.value);
         let (open, dropped) = oneshot::channel();
-        let client = self.for_cleanup();
-        let pending = self.closed.subscribe();
-        let closed = tokio::spawn({
-            let lease = lease.clone();
-            let id = id.clone();
-            async move {
-                // A lost session is not closed early: its holder may need time to stop.
-                let upkeep = async {
-                    renewal::keep(lease.clone(), ttl, keep_alive).await;
-                    std::future::pending::<()>().await;
-                };
-                tokio::select! {
-                    biased;
-                    _ = dropped => {}
-                    () = client.until_closed() => lease.give_up(CLIENT_CLOSED),
-                    () = upkeep => {}
-                }
-                let outcome = match role {
-                    Role::Opener => client.briefly(client.close_session(&id)).await,
-                    Role::Guest => Ok(false),
-                };
-                drop(pending);
-                outcome
+        let close = matches!(role, Role::Opener).then(|| {
+            Release::new(
+                self,
+                Target::Session { id: id.clone() },
+                Persistence::Lease(ttl),
+            )
+        });
+        let mut monitor = Monitor::new(self, lease.clone());
+        let upkeep = Box::pin(renewal::keep(lease.clone(), ttl, keep_alive));
+        let client_closed = self.until_closed();
+        let closed = tokio::spawn(async move {
+            monitor.run(upkeep, dropped, client_closed).await;
+            match close {
+                Some(close) => Arc::new(close).send().await,
+                None => Ok(()),
             }
         });
         Session {
@@ -154,7 +149,7 @@ impl Session {
         let mut request = locking::as_new_holder(&self.client, request.clone())?;
         (request.lease_ms, request.session) = (None, Some(self.id.clone()));
         let began = Moment::now();
-        let session = InSession {
+        let session = Persistence::Session {
             lease: self.lease.clone(),
             _pending: self.holders.subscribe(),
         };
@@ -232,14 +227,16 @@ impl Session {
     ///
     /// # Errors
     ///
-    /// Fails if no node confirms the close within 2 s. The locks then expire with the session.
+    /// Fails if no node confirms the close within the
+    /// [release timeout](Client::with_release_timeout) (3 s by default). The client then repeats it
+    /// in the background until the session has expired.
     pub async fn close(&self) -> Result<(), Error> {
         self.lease.give_up(CLOSED);
         let Some(Task { open, closed }) = self.task.lock().take() else {
             return Ok(());
         };
         drop(open);
-        closed.await.unwrap_or(Err(Error::Closed)).map(drop)
+        closed.await.unwrap_or(Err(Error::Closed))
     }
 }
 

@@ -4,14 +4,17 @@ use std::io;
 
 use super::*;
 use crate::resolver::Resolver;
-use crate::transport::Transport;
 
 /// A client configured as in a command, for this node under a name.
 fn client_of(node: &Node, resolver: Resolver) -> Client {
     let url = node.url.replace("127.0.0.1", "n1.test");
-    let mut client = Client::new([url], "evk_test").unwrap().fail_fast();
-    let tls = tls_config(Trust::NoAuthority).unwrap();
-    client.nodes.transport = Arc::new(Transport::new(None, tls, resolver));
+    let mut client = Client::new([url], "evk_test")
+        .unwrap()
+        .patient()
+        .fail_fast();
+    client
+        .nodes
+        .change_transport(|transport| transport.resolver = resolver);
     client
 }
 
@@ -45,4 +48,31 @@ async fn the_error_names_dns() {
         text.contains("DNS look-up of n1.test failed: no such name"),
         "{text}"
     );
+}
+
+#[tokio::test]
+async fn the_time_limit_includes_the_look_up() {
+    let node = Node::new(Vec::new()).await;
+    let hanging = Resolver::new(|_| {
+        loop {
+            std::thread::park();
+        }
+    });
+    let client = client_of(&node, hanging).with_timeout(Duration::from_millis(100));
+    let error = client.show("k", false).await.unwrap_err();
+    assert_eq!(error.connect_error(), Some(crate::ConnectError::Dns));
+    assert!(error.to_string().contains("look-up in time"), "{error}");
+}
+
+#[tokio::test]
+async fn a_frozen_address_of_a_name_is_left_for_another() {
+    let node = Node::new(vec![Step::Answer(200, RELEASED)]).await;
+    let address = node.url.replace("http://127.0.0.1", "127.0.0.2");
+    let _frozen = TcpListener::bind(address).await.unwrap();
+    let both = Resolver::new(|_| Ok([2, 1].map(|last| ([127, 0, 0, last], 0).into()).into()));
+    let mut client = client_of(&node, both);
+    client.fails_fast = false;
+    client.release("k", "u").await.unwrap();
+    assert!(node.seen()[0].header("host").starts_with("n1.test:"));
+    assert_eq!(client.nodes.route.first().address_index, 1);
 }

@@ -122,8 +122,13 @@ async fn no_acquire_is_sent_with_soft_fail() {
 
 #[tokio::test]
 async fn closing_the_client_ends_its_sessions_and_their_locks() {
-    let mut steps = granting();
-    steps.insert(0, Step::Answer(200, SESSION));
+    let gone = || Step::Answer(404, r#"{"code":"session_not_found"}"#);
+    let steps = vec![
+        Step::Answer(200, SESSION),
+        Step::Answer(200, LONG_GRANT),
+        gone(),
+        gone(),
+    ];
     let node = Node::new(steps).await;
     let client = client(&[&node]);
     let session = client.session(LONG, None).await.unwrap();

@@ -9,6 +9,7 @@ const SOON: Duration = Duration::from_secs(3);
 fn impatient(urls: &[&str]) -> Client {
     Client::new(urls, "evk_test")
         .unwrap()
+        .patient()
         .in_order()
         .fail_fast()
 }

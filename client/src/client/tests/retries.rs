@@ -147,7 +147,7 @@ async fn a_silent_node_is_avoided_by_later_calls() {
     client.release("k", "u").await.unwrap();
     assert_eq!(silent.seen()[0].operation(), good.seen()[0].operation());
     // Later calls start at the node that answered.
-    assert_eq!(client.nodes.route.next(|_| true), Some(1));
+    assert_eq!(client.nodes.route.first().endpoint().to_string(), good.url);
 }
 
 #[tokio::test]

@@ -207,8 +207,9 @@ async fn a_late_refusal_does_not_end_a_renewed_wait() {
         };
         let client = client(&[&old, &new]);
         // The renewal is due 20 s after the start, which is before the hedged request.
-        let (queued, call) = QueuedAcquire::new(acquire, Moment::now().minus(ms(19_100)));
-        assert_eq!(client.send(call, Some(queued)).await.unwrap().status, 200);
+        let (queued, call) = QueuedAcquire::new(acquire, Moment::now().minus(ms(19_100)), IN_TIME);
+        let reply = client.send_until(call, Some(queued), Moment::now().plus(Duration::MAX));
+        assert_eq!(reply.await.unwrap().status, 200);
         let (first, renewal) = (old.seen().remove(0), new.seen().remove(0));
         assert_eq!(first.operation().0, renewal.operation().0);
         // The first operation still waits, so the renewal must not settle it.
@@ -231,7 +232,7 @@ async fn clients_start_at_different_nodes() {
     let urls = ["http://a:1", "http://b:1", "http://c:1"];
     let starts: std::collections::HashSet<usize> = (0..100)
         .map(|_| Client::new(urls, "k").unwrap())
-        .map(|client| client.nodes.route.next(|_| true).unwrap())
+        .map(|client| client.nodes.index_of(client.nodes.route.first().endpoint()))
         .collect();
     assert_eq!(starts.len(), 3);
 }

@@ -17,7 +17,10 @@ fn a_client_moves_on_to_the_restored_cluster_and_never_back() {
     let new = node(&old, 4, &data_dir, 0);
     let (old_urls, new_url) = (old.urls(), format!("http://{}", new.http));
     let urls = old_urls.split(',').chain([new_url.as_str()]);
-    let client = Client::new(urls, &old.api_key).unwrap().in_order();
+    let client = Client::new(urls, &old.api_key)
+        .unwrap()
+        .patient()
+        .in_order();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let acquire = |key| runtime.block_on(client.acquire(&request(key)));
 
@@ -54,7 +57,9 @@ fn a_client_moves_on_to_the_restored_cluster_and_never_back() {
     assert_eq!(client.cluster_identity(), Some(after));
 
     // A command that reaches only the old nodes says so, although they do not know its API key.
-    let stranded = Client::new(old_urls.split(','), "evk_of_the_new_cluster").unwrap();
+    let stranded = Client::new(old_urls.split(','), "evk_of_the_new_cluster")
+        .unwrap()
+        .patient();
     let stranded = stranded.with_cluster(after).fail_fast();
     let refused = runtime.block_on(stranded.acquire(&request("next")));
     assert_eq!(refused.unwrap_err().code(), Some(&Code::WrongCluster));

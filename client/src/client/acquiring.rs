@@ -1,0 +1,119 @@
+//! Sends an acquire within the client's limit on waiting calls.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use evermind_protocol::{AcquireRequest, Code, Grant, Wait};
+
+use super::{Client, Role, parse};
+use crate::clock::Moment;
+use crate::error::Error;
+use crate::queued_acquire::QueuedAcquire;
+use crate::response::Response;
+use crate::telemetry::{AcquireOutcome, Hook, TelemetryEvent};
+
+/// The bounds of the interval, which doubles, at which a call without a wait slot tries its lock.
+const POLL_FIRST: Duration = Duration::from_millis(250);
+const POLL_MAX: Duration = Duration::from_secs(30);
+
+impl Client {
+    pub(super) async fn send_acquire(
+        &self,
+        request: &AcquireRequest,
+    ) -> Result<Response<Grant>, Error> {
+        let keys = request.all_keys();
+        let mut report = Report {
+            hook: Some(&self.nodes.hook),
+            key: keys.first().map_or("", String::as_str),
+            began: Moment::now(),
+        };
+        let mut request = request.clone();
+        for key in request
+            .key
+            .iter_mut()
+            .chain(request.keys.iter_mut().flatten())
+        {
+            *key = self.prefix.key(key);
+        }
+        let wait = request.wait().duration_max();
+        let until = report.began.plus(wait);
+        let slot = (!wait.is_zero()).then(|| self.nodes.shared.wait_slots.try_acquire());
+        let grant = match slot {
+            Some(Err(_)) => Box::pin(self.wait_in_client(request, until)).await,
+            _ => self.wait_at_node(request, until).await,
+        };
+        let grant = grant.map_err(|error| error.about(keys));
+        report.finish(
+            grant
+                .as_ref()
+                .map_or_else(AcquireOutcome::Failed, |_| AcquireOutcome::Granted),
+        );
+        grant
+    }
+
+    /// Waits for a slot. Polls meanwhile, because all slots may be waiting for other locks.
+    async fn wait_in_client(
+        &self,
+        request: AcquireRequest,
+        until: Moment,
+    ) -> Result<Response<Grant>, Error> {
+        let lasting = |wait| request.clone().with_wait(Wait::lasting(wait));
+        let mut slot = pin!(self.nodes.shared.wait_slots.acquire());
+        let mut pause = POLL_FIRST;
+        loop {
+            match self.wait_at_node(lasting(Duration::ZERO), until).await {
+                Err(error)
+                    if Moment::now() < until
+                        && matches!(error.code(), Some(Code::LockHeld | Code::Restoring)) => {}
+                outcome => return outcome,
+            }
+            tokio::select! {
+                _slot = &mut slot => return self.wait_at_node(lasting(until.left()), until).await,
+                () = tokio::time::sleep(pause.min(until.left())) => pause = POLL_MAX.min(pause * 2),
+                () = self.until_closed() => return Err(Error::Closed),
+            }
+        }
+    }
+
+    /// Sends an acquire as it is. The time limit counts from `until`, the end of the caller's wait.
+    async fn wait_at_node(
+        &self,
+        request: AcquireRequest,
+        until: Moment,
+    ) -> Result<Response<Grant>, Error> {
+        let timeout = self.nodes.timeout;
+        let (mut queued, call) = QueuedAcquire::new(request, Moment::now(), timeout);
+        if self.role == Role::Candidate {
+            queued.set_candidate();
+        }
+        parse(
+            self.send_until(call, Some(queued), until.plus(timeout))
+                .await?,
+        )
+    }
+}
+
+/// Reports the end of an acquire once, also if the acquire is cancelled.
+struct Report<'a> {
+    hook: Option<&'a Hook>,
+    key: &'a str,
+    began: Moment,
+}
+
+impl Report<'_> {
+    fn finish(&mut self, outcome: AcquireOutcome<'_>) {
+        if let Some(hook) = self.hook.take() {
+            hook.record(&TelemetryEvent::Acquire {
+                key: self.key,
+                waited: Moment::now().since(self.began),
+                outcome,
+            });
+        }
+    }
+}
+
+impl Drop for Report<'_> {
+    fn drop(&mut self) {
+        self.finish(AcquireOutcome::Cancelled);
+    }
+}

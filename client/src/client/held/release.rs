@@ -1,0 +1,207 @@
+//! Repeats a release until it is confirmed. See rule 6 in `docs/reference/clients.md`.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_protocol::{Code, Released};
+use http::HeaderValue;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::lease::Lease;
+use super::renewal::RETRY_AFTER;
+use crate::client::{Client, Role, parse};
+use crate::clock::Moment;
+use crate::error::Error;
+use crate::telemetry::TelemetryEvent;
+
+/// The time for which even the release of a very short lease is tried.
+const TRY_MIN: Duration = Duration::from_secs(2);
+
+type Attempt = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+
+pub(super) enum Target {
+    /// One key is enough to release a multi-key lock.
+    Lock {
+        key: String,
+        uuid: String,
+    },
+    Session {
+        id: String,
+    },
+}
+
+/// The time for which an unconfirmed release continues after its call.
+pub(in crate::client) enum Persistence {
+    /// Not at all. The caller may use its uuid again, and a late release would end that grant.
+    None,
+    /// Until a lease of this length has expired.
+    Lease(Duration),
+    /// Until the session ends, because its locks do not expire.
+    Session {
+        lease: Lease,
+        /// Makes [`Session::released`](super::Session::released) wait for the release.
+        _pending: watch::Receiver<()>,
+    },
+}
+
+/// The release of a lock, or the close of a session.
+pub(super) struct Release {
+    pub(super) client: Client,
+    /// The time for which the lock stays closed.
+    pub(super) after: Duration,
+    target: Target,
+    persistence: Persistence,
+    /// The holder's trace, which the task that sends the release does not inherit.
+    traceparent: Option<HeaderValue>,
+    /// Makes [`Client::close`] wait for the release.
+    _pending: watch::Receiver<Option<Moment>>,
+}
+
+impl Release {
+    pub(super) fn new(client: &Client, target: Target, persistence: Persistence) -> Self {
+        Self {
+            client: Client {
+                fails_fast: false,
+                role: Role::Cleanup,
+                ..client.clone()
+            },
+            after: Duration::ZERO,
+            target,
+            persistence,
+            traceparent: client.nodes.hook.traceparent(),
+            _pending: client.closed.subscribe(),
+        }
+    }
+
+    /// Returns the outcome within the release timeout. If the release is still unconfirmed, it
+    /// continues in the background.
+    pub(super) async fn send(self: Arc<Self>) -> Result<(), Error> {
+        let patience = self.client.release_timeout();
+        let until = Moment::now().plus(match self.persistence {
+            Persistence::None => patience,
+            Persistence::Lease(length) => length.max(TRY_MIN),
+            Persistence::Session { .. } => Duration::MAX,
+        });
+        let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until));
+        let (outcome, running) = match timeout(patience, &mut attempt).await {
+            Ok(outcome) => (outcome, None),
+            Err(_) => (Err(self.unconfirmed()), Some(attempt)),
+        };
+        self.warn(&outcome);
+        if is_final(&outcome) || matches!(self.persistence, Persistence::None) {
+            self.record(&outcome);
+        } else {
+            tokio::spawn(async move { self.record(&self.persist(running, until).await) });
+        }
+        outcome
+    }
+
+    async fn attempt(self: Arc<Self>, until: Moment) -> Result<(), Error> {
+        let client = &self.client;
+        match &self.target {
+            Target::Lock { key, uuid } => {
+                let mut call = client.release_call(key, uuid, self.after);
+                call.traceparent.clone_from(&self.traceparent);
+                let released = parse::<Released>(client.send_until(call, None, until).await?);
+                released.map(drop).map_err(|error| error.about(&[key]))
+            }
+            Target::Session { id } => {
+                let mut client = client.clone();
+                client.nodes.timeout = until.left();
+                client.close_session(id).await.map(drop)
+            }
+        }
+    }
+
+    async fn persist(
+        self: &Arc<Self>,
+        running: Option<Attempt>,
+        until: Moment,
+    ) -> Result<(), Error> {
+        let Ok(_slot) = self.client.nodes.shared.release_slots.try_acquire() else {
+            // Otherwise the session would keep the lock for no holder.
+            if let Persistence::Session { lease, .. } = &self.persistence {
+                lease.end(None, "too many releases are unconfirmed");
+            }
+            return Err(self.unconfirmed());
+        };
+        let repeated = async {
+            let mut outcome = match running {
+                Some(attempt) => attempt.await,
+                None => Err(self.unconfirmed()),
+            };
+            while !is_final(&outcome) && until.left() > RETRY_AFTER {
+                sleep(RETRY_AFTER).await;
+                outcome = Arc::clone(self).attempt(until).await;
+            }
+            outcome
+        };
+        let session_ended = async {
+            match &self.persistence {
+                Persistence::Session { lease, .. } => lease.lost().await,
+                _ => pending().await,
+            }
+        };
+        tokio::select! {
+            outcome = repeated => outcome,
+            loss = session_ended => Err(loss.into()),
+            () = self.client.until_close_ends() => Err(Error::Closed),
+        }
+    }
+
+    fn unconfirmed(&self) -> Error {
+        let endpoints: Vec<_> = self
+            .client
+            .endpoints()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let seconds = self.client.release_timeout().as_secs_f64();
+        let cause = self.client.last_error().map(|cause| format!(" ({cause})"));
+        Error::Unreachable {
+            endpoint: endpoints.join(", "),
+            why: format!(
+                "no response within {seconds} s{}",
+                cause.unwrap_or_default()
+            ),
+            connect_error: None,
+        }
+    }
+
+    fn warn(&self, outcome: &Result<(), Error>) {
+        // A lock that is gone needs no release.
+        let Some(error) = outcome
+            .as_ref()
+            .err()
+            .filter(|error| error.to_loss(None).is_none())
+        else {
+            return;
+        };
+        if let Target::Lock { key, .. } = &self.target {
+            tracing::warn!("the release of the lock {key:?} is not confirmed: {error}");
+        } else {
+            tracing::warn!("the close of a session is not confirmed: {error}");
+        }
+    }
+
+    fn record(&self, outcome: &Result<(), Error>) {
+        if let Target::Lock { key, .. } = &self.target {
+            let error = outcome.as_ref().err();
+            self.client
+                .nodes
+                .hook
+                .record(&TelemetryEvent::Release { key, error });
+        }
+    }
+}
+
+/// A rejected API key is not final, because its file may be in the middle of a rotation.
+fn is_final(outcome: &Result<(), Error>) -> bool {
+    outcome
+        .as_ref()
+        .err()
+        .is_none_or(|error| error.is_definite() && error.code() != Some(&Code::Unauthorized))
+}

@@ -1,0 +1,176 @@
+//! The options of a client.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use evermind_protocol::ClusterIdentity;
+use rustls::ClientConfig;
+
+use super::Client;
+use crate::error::Error;
+use crate::nearest::Nearest;
+use crate::prefix::Prefix;
+use crate::reloaded::Reloaded;
+use crate::telemetry::{Hook, Telemetry};
+use crate::tls::{Trust, tls_config};
+
+impl Client {
+    /// Sets the time limit of a call (default 3 s). It counts from the end of an acquire's wait, or
+    /// else from the start of the call, and includes retries, queueing, DNS and connecting. A call
+    /// that reaches it fails with a [temporary](Error::is_temporary) error.
+    ///
+    /// The limit does not apply to renewals, watchers and candidates. Backups, and calls that take
+    /// an endpoint, have only the [response timeout](Client::with_response_timeout).
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.nodes.timeout = timeout;
+        self
+    }
+
+    /// Sets the time limits for administration and unattended jobs: 30 s for a call, and 12 s for a
+    /// response, which outlasts the server's own limit of 10 s.
+    #[must_use]
+    pub fn patient(self) -> Self {
+        self.with_timeout(Duration::from_secs(30))
+            .with_response_timeout(Duration::from_secs(12))
+    }
+
+    /// Sets the longest wait for the release of a guard, the close of a session and
+    /// [`Client::close`]. The default is the [time limit of a call](Client::with_timeout).
+    #[must_use]
+    pub fn with_release_timeout(mut self, timeout: Duration) -> Self {
+        self.release_timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the time after which one unanswered request is closed (default 5 s). It excludes the
+    /// wait for a lock, and the first DNS look-up, which has
+    /// [`LOOKUP_TIMEOUT`](crate::LOOKUP_TIMEOUT). A request is hedged after half this time at the
+    /// latest. For the limit of a whole call, see [`Client::with_timeout`].
+    #[must_use]
+    pub fn with_response_timeout(mut self, timeout: Duration) -> Self {
+        self.nodes.response_timeout = timeout;
+        self
+    }
+
+    /// Trusts only the CA certificates in `pem`. By default the client uses the system's trust
+    /// store.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Authority`] if `pem` contains no certificate, or an invalid certificate.
+    pub fn with_ca(self, pem: &[u8]) -> Result<Self, Error> {
+        Ok(self.with_tls(tls_config(Trust::Pem(pem))?))
+    }
+
+    /// Trusts only the CA certificates in a PEM file, and reads the file again when it changes. A
+    /// file that is missing or invalid later leaves the previous certificates in use.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Environment`] if the file cannot be read, and the errors of [`Client::with_ca`].
+    pub fn with_ca_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        Ok(self.with_reloaded_tls(Reloaded::file(path.as_ref(), trusting)?))
+    }
+
+    /// Trusts only the CA certificates in `pem`, until `reload` returns other valid certificates.
+    /// The client calls `reload` at most once a second before it connects, and after a certificate
+    /// error. The function must return quickly. Fails like [`Client::with_ca`].
+    pub fn with_ca_source(
+        self,
+        pem: &[u8],
+        reload: impl Fn() -> Option<Vec<u8>> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        Ok(self.with_reloaded_tls(Reloaded::new(pem.to_vec(), reload, trusting)?))
+    }
+
+    /// Uses these TLS settings for `https://` endpoints.
+    #[must_use]
+    pub fn with_tls(self, config: ClientConfig) -> Self {
+        self.with_reloaded_tls(Reloaded::fixed(Arc::new(config)))
+    }
+
+    /// Enables or disables batching (enabled by default). Concurrent acquires, extends, releases
+    /// and keep-alives then share requests, which costs the client and the cluster less CPU time.
+    /// The outcome of each call is the same either way. A lone call has its own request, and so has
+    /// an acquire whose uuid the caller chose, in [`Client::acquire`] or [`Client::adopt`].
+    ///
+    /// Without batching, a node gets at most 4 renewals, 4 releases and 16 other calls at a time.
+    #[must_use]
+    pub fn with_batching(mut self, is_enabled: bool) -> Self {
+        self.nodes.may_batch = is_enabled;
+        self
+    }
+
+    /// Makes the client start at the first endpoint. By default it starts at a random one.
+    #[must_use]
+    pub fn in_order(self) -> Self {
+        self.nodes
+            .route
+            .sort_by_key(|endpoint| self.nodes.index_of(endpoint));
+        self
+    }
+
+    /// Prefers the nodes whose `--region` matches, and among them the node with the lowest latency.
+    /// The client probes all endpoints in the background, on its first call and then once a minute
+    /// while in use. By default it uses a random node until that node fails.
+    #[must_use]
+    pub fn in_region(mut self, region: &str) -> Self {
+        self.nodes.nearest = Some(Arc::new(Nearest::new(region)));
+        self
+    }
+
+    /// Makes a call fail with [`Error::NoMajority`] after about 3 s if no node is ready. By default
+    /// a call is retried for all of its wait and its time limit. A normal failover takes less
+    /// than a second and does not trigger this error.
+    #[must_use]
+    pub fn fail_fast(mut self) -> Self {
+        self.fails_fast = true;
+        self
+    }
+
+    /// Makes this client and its clones belong to `cluster` from the first request on, instead of
+    /// the first cluster that responds. The client still moves on to a cluster that names
+    /// `cluster` as an ancestor, as a restored cluster does. If only nodes of other clusters
+    /// respond, a call fails with [`Code::WrongCluster`](crate::Code::WrongCluster).
+    #[must_use]
+    pub fn with_cluster(self, cluster: ClusterIdentity) -> Self {
+        self.nodes.transport.cluster.set(cluster);
+        self
+    }
+
+    /// Adds `prefix` to every key and key prefix in a call, and removes it from every key in a
+    /// response, an event or an error. Replaces an earlier prefix.
+    #[must_use]
+    pub fn with_prefix(mut self, prefix: &str) -> Self {
+        self.prefix = Prefix::new(prefix);
+        self
+    }
+
+    /// Enables or disables [`Error::Reentrant`] (enabled by default). Without the check, a routine
+    /// that acquires its own lock again waits like any other caller.
+    #[must_use]
+    pub fn with_reentry_check(mut self, is_enabled: bool) -> Self {
+        self.checks_reentry = is_enabled;
+        self
+    }
+
+    /// Reports acquires, losses, retries and releases to `telemetry`, and sends its trace context
+    /// with requests.
+    #[must_use]
+    pub fn with_telemetry(mut self, telemetry: impl Telemetry) -> Self {
+        self.nodes.hook = Hook::new(telemetry);
+        self
+    }
+
+    fn with_reloaded_tls(mut self, tls: Reloaded<Arc<ClientConfig>>) -> Self {
+        self.nodes
+            .change_transport(|transport| transport.tls = Arc::new(tls));
+        self
+    }
+}
+
+fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, Error> {
+    tls_config(Trust::Pem(pem)).map(Arc::new)
+}

@@ -1,0 +1,68 @@
+//! Chooses the error of a call whose attempts have all failed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use evermind_protocol::Code;
+
+use crate::attempt::FailedAttempt;
+use crate::clock::Moment;
+use crate::connect_error::ConnectError;
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+
+/// For this long, a call reports a specific error ("no leader") instead of a newer but vaguer error
+/// ("connection refused").
+const RECENT: Duration = Duration::from_secs(10);
+/// A node's failure is not reported once it is this old, because the node may have recovered.
+const AGE_MAX: Duration = Duration::from_secs(40);
+
+#[derive(Default)]
+pub(super) struct Failures {
+    /// The most informative recent failure, with its time and endpoint.
+    best: Option<(Moment, String, FailedAttempt)>,
+    by_endpoint: BTreeMap<String, (Moment, String, Option<ConnectError>)>,
+}
+
+impl Failures {
+    /// Adds a failure, and returns the most informative error.
+    pub(super) fn add(&mut self, endpoint: &Endpoint, failure: FailedAttempt) -> &Error {
+        let now = Moment::now();
+        // A hold-off applies on every node, so earlier failures no longer explain anything.
+        if failure.error.code() == Some(&Code::Restoring) {
+            self.by_endpoint.clear();
+        }
+        // One hint is enough, and the reported failure keeps its own.
+        let mut why = failure.error.cause();
+        why.truncate(why.find("; hint: ").unwrap_or(why.len()));
+        let summary = (now, why, failure.error.connect_error());
+        self.by_endpoint.insert(endpoint.to_string(), summary);
+        self.best
+            .take_if(|(at, _, older)| older.weight <= failure.weight || now.since(*at) >= RECENT);
+        let (.., best) = self
+            .best
+            .get_or_insert((now, endpoint.to_string(), failure));
+        &best.error
+    }
+
+    pub(super) fn has_recent(&self, endpoint: &Endpoint) -> bool {
+        let failure = self.by_endpoint.get(&endpoint.to_string());
+        failure.is_some_and(|(at, ..)| Moment::now().since(*at) < RECENT)
+    }
+
+    /// Returns the most informative error, with the failures of the other endpoints.
+    pub(super) fn take_error(&mut self) -> Option<Error> {
+        let (_, endpoint, failure) = self.best.take()?;
+        self.by_endpoint.remove(&endpoint);
+        let now = Moment::now();
+        let others = self.by_endpoint.iter();
+        let others = others.filter(|(_, (at, ..))| now.since(*at) < AGE_MAX);
+        let connect_error = others.clone().filter_map(|(_, (.., error))| *error).min();
+        let others = others.map(|(endpoint, (_, why, _))| format!("{endpoint} ({why})"));
+        Some(
+            failure
+                .error
+                .with_others(&others.collect::<Vec<_>>(), connect_error),
+        )
+    }
+}

@@ -1,0 +1,68 @@
+//! An unanswered attempt of a call.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use crate::clock::Moment;
+use crate::node::{Node, Outcome, Ticket};
+use crate::operations::Operation;
+
+/// Dropping it withdraws the attempt from its queue, or closes its single request.
+pub(super) struct InFlight {
+    pub(super) node: Arc<Node>,
+    pub(super) ticket: Arc<Ticket>,
+    /// True once the node was marked as slow for this attempt.
+    pub(super) is_late: bool,
+    created: Moment,
+    outcome: Pin<Box<dyn Future<Output = Outcome> + Send>>,
+}
+
+impl InFlight {
+    pub(super) fn new(node: Arc<Node>, ticket: Ticket) -> Self {
+        let ticket = Arc::new(ticket);
+        Self {
+            outcome: Box::pin(Arc::clone(&node).send(Arc::clone(&ticket))),
+            node,
+            ticket,
+            is_late: false,
+            created: Moment::now(),
+        }
+    }
+
+    /// Returns `true` while the attempt is queued in the client.
+    pub(super) fn is_unsent(&self) -> bool {
+        self.ticket.flight().is_none()
+    }
+
+    /// Returns the start of the request, or else of the time in the client's queue.
+    pub(super) fn started(&self) -> Moment {
+        self.ticket
+            .flight()
+            .map_or(self.created, |flight| flight.started)
+    }
+
+    pub(super) fn operation(&self) -> Option<&Arc<Operation>> {
+        self.ticket.call.operation.as_ref()
+    }
+
+    /// Notes that the cluster replied, and so has registered this operation's client id.
+    pub(super) fn answered(&self) {
+        if let Some(operation) = self.operation() {
+            operation.answered(Moment::now());
+        }
+    }
+}
+
+/// Removes a request that has finished, and returns it with its outcome.
+pub(super) fn take_finished(
+    requests: &mut Vec<InFlight>,
+    cx: &mut Context<'_>,
+) -> Poll<(InFlight, Outcome)> {
+    for at in 0..requests.len() {
+        if let Poll::Ready(outcome) = requests[at].outcome.as_mut().poll(cx) {
+            return Poll::Ready((requests.remove(at), outcome));
+        }
+    }
+    Poll::Pending
+}

@@ -1,0 +1,129 @@
+//! Operations that share one request, `POST /v1/batch`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use evermind_protocol::{BODY_BYTES_MAX, STATUS_QUEUED};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use super::codec;
+use super::pool::Pool;
+use super::ticket::{Flight, Outcome, Ticket};
+use crate::error::Problem;
+use crate::operations::InBatch;
+use crate::transport::{Reply, TransportError};
+
+/// A queued operation. Its call withdraws it by dropping the receiver.
+pub(super) struct Entry {
+    pub(super) ticket: Arc<Ticket>,
+    pub(super) caller: oneshot::Sender<Turn>,
+}
+
+pub(super) enum Turn {
+    Batched(Outcome),
+    /// No other operation is ready. The call sends a single request in this place of the lane.
+    Alone(OwnedSemaphorePermit),
+}
+
+#[derive(Default)]
+pub(super) struct Batch {
+    /// Each operation with its JSON.
+    entries: Vec<(Entry, Vec<u8>)>,
+    acquires: Vec<InBatch>,
+}
+
+impl Batch {
+    /// Takes as many operations as fit in one request, up to `count_max`.
+    pub(super) fn take(queue: &mut VecDeque<Entry>, count_max: usize) -> Self {
+        let mut batch = Self::default();
+        // The opening bracket. A comma or the closing bracket follows each operation.
+        let mut bytes = 1;
+        while let Some(entry) = queue.pop_front() {
+            if entry.caller.is_closed() {
+                continue;
+            }
+            let json = codec::encode(&entry.ticket.call);
+            bytes += json.len() + 1;
+            if batch.entries.len() == count_max || bytes > BODY_BYTES_MAX {
+                queue.push_front(entry);
+                break;
+            }
+            batch.entries.push((entry, json));
+        }
+        batch
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Entry> {
+        self.entries.pop().map(|(entry, _)| entry)
+    }
+
+    /// Sends the batch, and gives each call its outcome. Calls `on_refusal` first if the endpoint
+    /// accepts no batches. See "When a batch fails" in `docs/reference/clients.md`.
+    pub(super) async fn send(mut self, pool: &Pool, on_refusal: impl FnOnce()) {
+        let reply = match self.exchange(pool).await {
+            Ok(reply) if !applies_to_each(&reply) => reply,
+            failed => return self.finish(std::iter::repeat(failed).map(Outcome::Sent)),
+        };
+        if let Some(replies) = codec::split(&reply, self.len()) {
+            return self.finish(replies.map(|reply| match reply.status {
+                STATUS_QUEUED => Outcome::Queued,
+                // The limit may apply only to batches. If not, the single request gets a 429 too.
+                429 => Outcome::Unbatched {
+                    may_be_applied: false,
+                },
+                _ => Outcome::Sent(Ok(reply)),
+            }));
+        }
+        on_refusal();
+        let may_be_applied = reply.status < 400;
+        self.finish(std::iter::repeat_with(|| Outcome::Unbatched {
+            may_be_applied,
+        }));
+    }
+
+    async fn exchange(&mut self, pool: &Pool) -> Result<Reply, TransportError> {
+        let flight = Flight::start();
+        for ticket in self.tickets() {
+            ticket.set_flight(Arc::clone(&flight));
+        }
+        let timeout = self.tickets().map(|ticket| ticket.timeout).max();
+        let (connection, timeout) = pool.take(timeout.unwrap_or_default()).await?;
+        // The marks come first: a call that ends on another thread sees them, or is left out.
+        self.tickets().for_each(Ticket::mark_sent);
+        let acquires = self.tickets().filter_map(|ticket| ticket.pinned.clone());
+        self.acquires = acquires.map(InBatch::new).collect();
+        self.entries.retain(|(entry, _)| !entry.caller.is_closed());
+        let first = self.tickets().next().ok_or(TransportError::TimedOut)?;
+        let mut call = codec::join(self.entries.iter().map(|(_, json)| json.as_slice()));
+        call.traceparent.clone_from(&first.call.traceparent);
+        pool.send(connection, &call, timeout).await
+    }
+
+    fn tickets(&self) -> impl Iterator<Item = &Ticket> {
+        self.entries.iter().map(|(entry, _)| &*entry.ticket)
+    }
+
+    fn finish(self, outcomes: impl Iterator<Item = Outcome>) {
+        for ((entry, _), outcome) in self.entries.into_iter().zip(outcomes) {
+            if let Some(pinned) = &entry.ticket.pinned
+                && matches!(outcome, Outcome::Sent(Ok(Reply { status: 200, .. })))
+            {
+                pinned.mark_granted();
+            }
+            let _ = entry.caller.send(Turn::Batched(outcome));
+        }
+    }
+}
+
+/// Returns `true` if a single request would have got the same error as the whole batch.
+fn applies_to_each(reply: &Reply) -> bool {
+    match reply.status {
+        421 | 500.. => true,
+        401 => Problem::parse(reply.status, None, &reply.body).is_from_node(),
+        _ => false,
+    }
+}

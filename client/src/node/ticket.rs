@@ -1,0 +1,80 @@
+//! One attempt of a call, as the call and its lane both see it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use crate::clock::Moment;
+use crate::operations::Pinned;
+use crate::transport::{Call, Reply, TransportError};
+
+pub(crate) struct Ticket {
+    pub(crate) call: Call,
+    pub(crate) may_batch: bool,
+    /// True if the request needs a token of the retry budget.
+    pub(crate) is_charged: bool,
+    /// The time limit for connecting and for the response.
+    pub(crate) timeout: Duration,
+    /// Set if the call may wait for a lock: the time limit for the response to a single request.
+    pub(crate) wait_timeout: Option<Duration>,
+    /// Set for an acquire that is cleaned up if it is cancelled.
+    pub(crate) pinned: Option<Arc<Pinned>>,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    flight: OnceLock<Arc<Flight>>,
+    is_waiting: AtomicBool,
+}
+
+/// The times that the operations of one request share, so that they are hedged and retried together.
+pub(crate) struct Flight {
+    pub(crate) started: Moment,
+    pub(crate) retry_at: OnceLock<Moment>,
+}
+
+pub(crate) enum Outcome {
+    Sent(Result<Reply, TransportError>),
+    /// A batch has put the acquire in the lock's queue. A single request must continue the wait.
+    Queued,
+    /// The operation got no result because it was batched. A single request must repeat it.
+    Unbatched {
+        may_be_applied: bool,
+    },
+}
+
+impl Flight {
+    pub(super) fn start() -> Arc<Self> {
+        Arc::new(Self {
+            started: Moment::now(),
+            retry_at: OnceLock::new(),
+        })
+    }
+}
+
+impl Ticket {
+    /// Returns the attempt's request, or `None` while the attempt is queued in the client.
+    pub(crate) fn flight(&self) -> Option<&Flight> {
+        self.progress.flight.get().map(Arc::as_ref)
+    }
+
+    /// Returns `true` if the request may be waiting for a lock, so that no response is due.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.progress.is_waiting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_flight(&self, flight: Arc<Flight>) {
+        let _ = self.progress.flight.set(flight);
+    }
+
+    pub(super) fn mark_waiting(&self) {
+        self.progress.is_waiting.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn mark_sent(&self) {
+        if let Some(pinned) = &self.pinned {
+            pinned.mark_sent();
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A setting that is read again while the client runs.
+
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::error::Error;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+type Load<T> = Box<dyn Fn() -> Option<T> + Send + Sync>;
+
+/// A value that keeps its previous state while its source is missing or malformed.
+pub(crate) struct Reloaded<T> {
+    /// Returns the new value if the source has changed.
+    load: Load<T>,
+    /// The value, and the time of the last check.
+    state: Mutex<(T, Instant)>,
+}
+
+impl<T: Clone + 'static> Reloaded<T> {
+    pub(crate) fn fixed(value: T) -> Self {
+        Self {
+            load: Box::new(|| None),
+            state: Mutex::new((value, Instant::now())),
+        }
+    }
+
+    /// Starts with the contents `first`, and gets later contents from `read`.
+    pub(crate) fn new(
+        first: Vec<u8>,
+        read: impl Fn() -> Option<Vec<u8>> + Send + Sync + 'static,
+        parse: fn(&[u8]) -> Result<T, Error>,
+    ) -> Result<Self, Error> {
+        let mut reloaded = Self::fixed(parse(&first)?);
+        let known = Mutex::new(first);
+        reloaded.load = Box::new(move || {
+            let mut known = known.lock();
+            *known = read().filter(|contents| *contents != *known)?;
+            parse(&known).ok()
+        });
+        Ok(reloaded)
+    }
+
+    pub(crate) fn file(path: &Path, parse: fn(&[u8]) -> Result<T, Error>) -> Result<Self, Error> {
+        let unreadable = |error: io::Error| {
+            Error::Environment(format!("cannot read {}: {error}", path.display()))
+        };
+        let first = std::fs::read(path).map_err(unreadable)?;
+        // The process may change its directory.
+        let path = std::path::absolute(path).map_err(unreadable)?;
+        // A second read of a pipe would block.
+        let read = move || path.is_file().then(|| std::fs::read(&path).ok())?;
+        Self::new(first, read, parse)
+    }
+
+    /// Returns the value. Checks its source at most once a second.
+    pub(crate) fn get(&self) -> T {
+        self.not_older_than(CHECK_EVERY)
+    }
+
+    /// Checks the source now.
+    pub(crate) fn reload(&self) {
+        self.not_older_than(Duration::ZERO);
+    }
+
+    fn not_older_than(&self, age: Duration) -> T {
+        let (value, checked) = &mut *self.state.lock();
+        if checked.elapsed() >= age {
+            *checked = Instant::now();
+            if let Some(changed) = (self.load)() {
+                *value = changed;
+            }
+        }
+        value.clone()
+    }
+}

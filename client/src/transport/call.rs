@@ -1,0 +1,107 @@
+//! A request of the API.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use evermind_protocol::BatchOp;
+use http::{HeaderValue, Method};
+use serde::Serialize;
+
+use crate::operations::Operation;
+
+/// The kinds of calls that share no connections, so that they never wait for each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LaneKind {
+    Renewals,
+    Releases,
+    Others,
+}
+
+/// An API request, which may be sent several times as retries or hedged requests.
+#[derive(Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(crate) struct Call {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) body: Option<Bytes>,
+    /// The `Content-Type` of the body.
+    pub(crate) media_type: &'static str,
+    /// True if the call needs a sequence number, so that the cluster can deduplicate its retries.
+    pub(crate) is_operation: bool,
+    /// The client id and sequence number, by which the cluster deduplicates retries.
+    pub(crate) operation: Option<Arc<Operation>>,
+    /// The type of the call in a batch. `None` if the call always needs its own request.
+    pub(crate) batch_op: Option<BatchOp>,
+    pub(crate) lane: LaneKind,
+    /// True if the body has no uuid. A clone of this process could then send the same request under
+    /// an existing client id, and would get the same result.
+    pub(crate) needs_new_id: bool,
+    /// False if a second request must not be sent while the first is open.
+    pub(crate) may_hedge: bool,
+    /// The kind of object that the call creates. Set only if a retry would create a duplicate.
+    pub(crate) creates: Option<&'static str>,
+    pub(crate) authorization: Option<HeaderValue>,
+    pub(crate) traceparent: Option<HeaderValue>,
+    /// True if the call asks about the node itself, whichever cluster that node belongs to.
+    pub(crate) is_for_any_cluster: bool,
+}
+
+impl Call {
+    pub(crate) fn new(method: Method, path: impl Into<String>) -> Self {
+        Self {
+            method,
+            path: path.into(),
+            body: None,
+            media_type: "application/json",
+            is_operation: false,
+            operation: None,
+            batch_op: None,
+            lane: LaneKind::Others,
+            needs_new_id: false,
+            may_hedge: true,
+            creates: None,
+            authorization: None,
+            traceparent: None,
+            is_for_any_cluster: false,
+        }
+    }
+
+    pub(crate) fn get(path: impl Into<String>) -> Self {
+        Self::new(Method::GET, path)
+    }
+
+    /// Creates a call that may share a request with other calls.
+    pub(crate) fn batchable(op: BatchOp) -> Self {
+        let (path, lane) = match op {
+            BatchOp::Acquire => ("/lock/acquire", LaneKind::Others),
+            BatchOp::Extend => ("/lock/extend", LaneKind::Renewals),
+            BatchOp::Release => ("/lock/release", LaneKind::Releases),
+            BatchOp::KeepAlive => ("/v1/sessions/keepalive", LaneKind::Renewals),
+        };
+        Self {
+            batch_op: Some(op),
+            lane,
+            ..Self::new(Method::POST, path)
+        }
+    }
+
+    pub(crate) fn is_hedged(&self) -> bool {
+        self.may_hedge && self.creates.is_none()
+    }
+
+    pub(crate) fn is_release(&self) -> bool {
+        self.batch_op == Some(BatchOp::Release)
+    }
+
+    pub(crate) fn json(mut self, body: &impl Serialize) -> Self {
+        let body = serde_json::to_vec(body).expect("request types always serialize to JSON");
+        self.body = Some(body.into());
+        self
+    }
+
+    /// Marks the call as a write that needs a sequence number for deduplicating retries.
+    pub(crate) fn operation(mut self) -> Self {
+        self.is_operation = true;
+        self
+    }
+}

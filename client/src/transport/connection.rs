@@ -1,0 +1,103 @@
+//! One HTTP/1.1 connection.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
+use tokio_rustls::TlsConnector;
+
+use super::reply::TransportError;
+use crate::endpoint::Endpoint;
+
+/// The TCP connect timeout, excluding DNS. It is divided equally among a name's addresses.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The smallest share of [`CONNECT_TIMEOUT`], which still suffices between continents.
+const ADDRESS_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+
+/// Dropping a connection closes its socket, whatever the state of its request or its peer.
+pub(crate) struct Connection {
+    pub(super) endpoint: Endpoint,
+    sender: SendRequest<Full<Bytes>>,
+    task: AbortHandle,
+}
+
+impl Connection {
+    /// Connects to the first address that accepts. TLS verifies the endpoint's name.
+    pub(super) async fn open(
+        endpoint: &Endpoint,
+        addresses: &[SocketAddr],
+        tls: Arc<ClientConfig>,
+    ) -> io::Result<Self> {
+        let stream = connect(addresses).await?;
+        stream.set_nodelay(true)?;
+        if !endpoint.is_https() {
+            return Self::over(endpoint, stream).await;
+        }
+        let name = ServerName::try_from(endpoint.host().to_owned()).map_err(io::Error::other)?;
+        let stream = TlsConnector::from(tls).connect(name, stream).await?;
+        Self::over(endpoint, stream).await
+    }
+
+    async fn over(
+        endpoint: &Endpoint,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> io::Result<Self> {
+        let (sender, driver) = handshake(TokioIo::new(stream))
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Self {
+            endpoint: endpoint.clone(),
+            sender,
+            task: tokio::spawn(driver).abort_handle(),
+        })
+    }
+
+    /// Waits until the connection accepts another request. Returns `false` if it is closed.
+    pub(crate) async fn is_reusable(&mut self) -> bool {
+        self.sender.ready().await.is_ok()
+    }
+
+    /// Sends a request, and waits for the head of its response.
+    pub(super) async fn send(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, TransportError> {
+        let response = self.sender.try_send_request(request).await;
+        response.map_err(|mut error| match error.take_message() {
+            Some(_unsent) => TransportError::not_connected(&error.into_error()),
+            None => TransportError::broken(&error.into_error()),
+        })
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+    let mut first_error = None;
+    for address in addresses {
+        let timeout = ADDRESS_TIMEOUT_MIN.max(CONNECT_TIMEOUT / count);
+        let connected = tokio::time::timeout(timeout, TcpStream::connect(address)).await;
+        match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(stream) => return Ok(stream),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
+}

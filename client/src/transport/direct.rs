@@ -1,0 +1,90 @@
+//! Requests outside the lanes, each on a new connection: streams, and questions about one node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use evermind_protocol::ClusterIdentity;
+use http::StatusCode;
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::BoxBody;
+
+use super::call::Call;
+use super::connection::Connection;
+use super::host::Host;
+use super::known_cluster::cluster_of;
+use super::reply::{Reply, TransportError};
+use super::secrets::Secrets;
+use super::{Transport, within};
+use crate::clock::Moment;
+use crate::endpoint::Endpoint;
+
+pub(crate) struct Download {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) cluster: Option<ClusterIdentity>,
+    pub(crate) secrets: Secrets,
+    pub(crate) body: BoxBody<Bytes, TransportError>,
+    _connection: Connection,
+}
+
+pub(crate) struct Probe {
+    pub(crate) region: String,
+    pub(crate) round_trip: Duration,
+}
+
+impl Transport {
+    /// Sends a call once. A load balancer can choose another node for each such call.
+    pub(crate) async fn send_direct(
+        &self,
+        endpoint: &Endpoint,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<Reply, TransportError> {
+        let _place = self.direct_places.acquire().await;
+        let host = Host::new(endpoint.clone());
+        let (mut connection, timeout) = self.connect(&host, 0, timeout).await?;
+        self.send(&mut connection, call, timeout).await
+    }
+
+    /// Sends a call once. With status 200 the body is streamed; otherwise it is read completely.
+    pub(crate) async fn download(
+        &self,
+        host: &Host,
+        address_index: usize,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<Result<Download, Reply>, TransportError> {
+        let (mut connection, timeout) = self.connect(host, address_index, timeout).await?;
+        let begin = async {
+            let head = self.exchange(&mut connection, call).await?;
+            if head.response.status() != StatusCode::OK {
+                return self.read(head, &host.endpoint, call).await.map(Err);
+            }
+            let cluster = cluster_of(head.response.headers());
+            let body = head.response.into_body();
+            Ok(Ok(Download {
+                endpoint: host.endpoint.clone(),
+                cluster,
+                secrets: head.secrets,
+                body: body.map_err(|error| TransportError::broken(&error)).boxed(),
+                _connection: connection,
+            }))
+        };
+        within(timeout, begin).await
+    }
+
+    /// Measures a node's latency and reads its region. `None` if the node is not ready.
+    pub(crate) async fn probe(&self, endpoint: &Endpoint, timeout: Duration) -> Option<Probe> {
+        let host = Host::new(endpoint.clone());
+        let (mut connection, timeout) = self.connect(&host, 0, timeout).await.ok()?;
+        let call = Call::get("/readyz");
+        let head = within(timeout, self.exchange(&mut connection, &call))
+            .await
+            .ok()?;
+        let region = head.response.headers().get("evermind-region");
+        let region = region.and_then(|region| region.to_str().ok());
+        (head.response.status() == StatusCode::OK).then(|| Probe {
+            region: region.unwrap_or_default().to_owned(),
+            round_trip: Moment::now().since(head.sent),
+        })
+    }
+}
