@@ -42,7 +42,7 @@ fn batches(node: &Node) -> usize {
 }
 
 #[tokio::test]
-async fn calls_of_one_turn_share_a_request_but_not_with_acquires() {
+async fn calls_of_one_turn_share_a_request_in_each_lane() {
     let node = obliging().await;
     let (client, request) = (client(&[&node]), request());
     let all = tokio::try_join!(
@@ -51,7 +51,7 @@ async fn calls_of_one_turn_share_a_request_but_not_with_acquires() {
         client.keep_session("evs_1"),
         client.acquire(&request),
         client.release("k", "u"),
-        client.keep_session("evs_2"),
+        client.release("l", "u"),
     );
     assert_eq!(all.unwrap().0.body, GRANTED);
     let ops = |seen: Seen| {
@@ -64,8 +64,8 @@ async fn calls_of_one_turn_share_a_request_but_not_with_acquires() {
     let sent: BTreeSet<_> = node.seen().into_iter().map(ops).collect();
     let expected = [
         "[Acquire, Acquire]",
-        "[Extend, Release]",
-        "[KeepAlive, KeepAlive]",
+        "[Extend, KeepAlive]",
+        "[Release, Release]",
     ];
     assert_eq!(sent, expected.map(str::to_owned).into());
 }
@@ -96,7 +96,7 @@ async fn some_calls_are_never_batched() {
 #[tokio::test]
 async fn a_batch_stays_within_the_limits() {
     // JSON doubles the length of a quotation mark, so 64 of the long keys exceed the size limit.
-    for key_bytes in [1, 500] {
+    for (key_bytes, expected) in [(1, 4..=10), (500, 10..=12)] {
         let node = obliging().await;
         let client = client(&[&node]);
         // The calls begin before the first batch is taken, even if tokio interleaves the tasks.
@@ -114,9 +114,9 @@ async fn a_batch_stays_within_the_limits() {
         for call in calls {
             call.await.unwrap();
         }
-        assert!((10..=12).contains(&batches(&node)), "{}", batches(&node));
+        assert!(expected.contains(&batches(&node)), "{}", batches(&node));
         for seen in node.seen() {
-            assert!(seen.operations().len() <= BATCH_OPERATIONS_MAX / 4);
+            assert!(seen.operations().len() <= BATCH_OPERATIONS_MAX);
             assert!(seen.header("content-length").parse::<usize>().unwrap() <= BODY_BYTES_MAX);
         }
     }
@@ -145,7 +145,7 @@ async fn hundreds_of_hedged_extends_share_requests() {
     let _calls: JoinSet<_> = (0..300).map(extend).collect();
     until(|| second.operations().len() >= 300).await;
     let requests = second.seen().len();
-    assert!(requests < 200, "{requests}");
+    assert!(requests <= 4, "{requests}");
 }
 
 #[tokio::test]
@@ -204,14 +204,13 @@ async fn an_operation_that_is_limited_only_in_a_batch_is_repeated_alone_at_once(
 }
 
 #[tokio::test]
-async fn an_endpoint_that_fails_only_batches_gets_single_requests() {
-    // 0 stands for no response.
-    for status in [0, 200, 302, 400, 401, 404, 413, 429, 500, 503] {
+async fn an_endpoint_that_refuses_batches_gets_single_requests() {
+    for status in [200, 302, 400, 401, 404, 413, 429] {
         let node = Node::computing(move |seen| async move {
-            match status {
-                _ if !seen.is_batch() => seen.answer(succeed),
-                0 => pending().await,
-                _ => (status, "<html>".to_owned()),
+            if seen.is_batch() {
+                (status, "<html>".to_owned())
+            } else {
+                seen.answer(succeed)
             }
         });
         let node = node.await;
@@ -250,7 +249,7 @@ async fn after_a_failed_batch_each_operation_is_repeated_under_its_number() {
 
 #[tokio::test]
 async fn a_cancelled_acquire_is_released_even_if_its_batch_outlasts_the_first_release() {
-    // The node is frozen until the client has given up one release, and has sent another.
+    // The node is frozen until the client has hedged the release.
     let (requests, _) = watch::channel(0);
     let node = Node::computing(move |seen| {
         requests.send_modify(|count| *count += u32::from(seen.line.contains("/release ")));
