@@ -7,8 +7,9 @@ import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
-import sh.evermind.Evermind;
 import sh.evermind.Grant;
+import sh.evermind.HeldLock;
+import sh.evermind.LockClient;
 import sh.evermind.LockRequest;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockNotAcquiredException;
@@ -17,24 +18,69 @@ import sh.evermind.errors.LockNotAcquiredException;
  * A ShedLock provider that keeps its locks in an Evermind cluster. It is thread-safe.
  *
  * <p>The name of a lock is its key, after the prefix of the client. {@code lockAtMostFor} is the
- * lease, which is not renewed: a task that runs longer loses its lock, and is not stopped. {@code
- * lockAtLeastFor} counts from the grant or the last extension. Neither depends on a wall clock.
+ * lease. Unless the provider is {@link #renewing}, a task that runs longer loses its lock. No task
+ * is stopped, so send {@link #fencingToken} with its writes. {@code lockAtLeastFor} counts from the
+ * grant or the last extension. Neither duration depends on a wall clock.
  *
  * <p>{@link SimpleLock#extend} accepts a {@code lockAtMostFor} of up to 23 hours. It never shortens
  * the lease, and returns an empty result if the lock has expired or was force-released. {@link
  * SimpleLock#unlock} logs a warning in these cases. Both throw {@link LockException} if the request
- * fails, and can then be called again.
+ * fails. The client then repeats a release in the background.
  */
 public final class EvermindLockProvider implements ExtensibleLockProvider {
-  private final Evermind client;
+  /** A healthy acquire can take this long, if it is the first of its JVM. */
+  private static final Duration TOLERATED_DELAY = Duration.ofSeconds(1);
+
+  private final LockClient client;
+  private final boolean isRenewing;
 
   /**
-   * Creates a provider.
+   * Creates a provider whose locks expire after {@code lockAtMostFor}.
    *
    * @param client the client for all requests, which the provider never closes
    */
-  public EvermindLockProvider(Evermind client) {
+  public EvermindLockProvider(LockClient client) {
+    this(client, false);
+  }
+
+  private EvermindLockProvider(LockClient client, boolean isRenewing) {
     this.client = Objects.requireNonNull(client, "client");
+    this.isRenewing = isRenewing;
+  }
+
+  /**
+   * Creates a provider that renews each lock until its task ends, even if the task hangs. {@code
+   * lockAtMostFor} then limits only the time for which a crashed process keeps the lock. {@link
+   * SimpleLock#extend} checks the lock and replaces {@code lockAtLeastFor}, but keeps the lease.
+   *
+   * @param client the client for all requests, which the provider never closes
+   */
+  public static EvermindLockProvider renewing(LockClient client) {
+    return new EvermindLockProvider(client, true);
+  }
+
+  /**
+   * Returns the fencing token of the innermost task that runs in this thread. It is higher than the
+   * token of every earlier run, and stays the same if the lock is extended or lost.
+   *
+   * @throws IllegalStateException if the thread runs no task with a lock of such a provider
+   */
+  public static long fencingToken() {
+    return TaskGrant.current().fencingToken();
+  }
+
+  /**
+   * Returns the lock of the innermost task that runs in this thread, which signals its loss. Do not
+   * close it.
+   *
+   * @throws IllegalStateException if the thread runs no task of a {@link #renewing} provider
+   */
+  public static HeldLock heldLock() {
+    if (TaskGrant.current() instanceof HeldLock lock) {
+      return lock;
+    }
+    throw new IllegalStateException(
+        "the lock of this task is not renewed\nhint: use EvermindLockProvider.renewing");
   }
 
   /**
@@ -44,25 +90,44 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
    * @return the lock, or an empty result if it is held, also by this process
    * @throws IllegalArgumentException if {@code lockAtMostFor} is not between 1 ms and 24 hours, or
    *     the name is not a valid key
-   * @throws LockException if the cluster refuses the request or is unavailable for 30 seconds, the
-   *     lease expires before the grant arrives, or the thread is interrupted
+   * @throws LockException if the cluster refuses the request or is unavailable for the client's
+   *     timeout, or the thread is interrupted. Also if the grant arrives after its lease, or after
+   *     a positive {@code lockAtLeastFor} (at least 1 s): another instance may have run the tick.
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     String name = configuration.getName();
     Duration lease = LeasedLock.lockAtMostFor(configuration, LeasedLock.MAX_LEASE);
+    LockRequest request = LockRequest.of(name).withLease(lease).withWait(Duration.ZERO);
+    long startNanos = System.nanoTime();
+    Grant grant;
     try {
-      Grant grant = client.acquire(LockRequest.of(name).withLease(lease).withWait(Duration.ZERO));
-      Duration remaining = grant.remaining();
-      if (remaining.isZero()) {
-        throw new LockException(
-            "lock \"" + name + "\" expired before its grant arrived\nhint: increase lockAtMostFor");
-      }
-      return Optional.of(new LeasedLock(client, configuration, grant.uuid(), remaining));
+      grant = isRenewing ? client.lock(request) : client.acquire(request);
     } catch (LockNotAcquiredException e) {
       return Optional.empty();
     } catch (EvermindException | InterruptedException e) {
-      throw LeasedLock.failure("acquire", name, e);
+      throw TaskGrant.failure("acquire", name, e);
     }
+    Duration remaining = grant.remaining();
+    if (!isRenewing && remaining.isZero()) {
+      throw new LockException(
+          "lock \"" + name + "\" expired before its grant arrived\nhint: increase lockAtMostFor");
+    }
+    var task = new TaskGrant(client, grant);
+    Duration delay = Duration.ofNanos(System.nanoTime() - startNanos);
+    if (isLate(delay, configuration.getLockAtLeastFor())) {
+      task.release(Duration.ZERO);
+      throw new LockException(
+          ("lock \"%s\" was granted after %d ms, so another instance may have run this tick\n"
+                  + "hint: set lockAtLeastFor above the client's timeout")
+              .formatted(name, delay.toMillis()));
+    }
+    return Optional.of(new LeasedLock(task, configuration, remaining));
+  }
+
+  private static boolean isLate(Duration delay, Duration lockAtLeastFor) {
+    return !lockAtLeastFor.isZero()
+        && delay.compareTo(lockAtLeastFor) > 0
+        && delay.compareTo(TOLERATED_DELAY) > 0;
   }
 }

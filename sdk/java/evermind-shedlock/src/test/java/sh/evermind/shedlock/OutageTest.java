@@ -32,7 +32,7 @@ class OutageTest {
       SimpleLock second = provider.lock(config("second")).orElseThrow();
       cluster.close();
 
-      // Each call is retried for 30 s, so they run together.
+      // Each call is retried until its timeout, so they run together.
       var calls =
           Stream.<Runnable>of(
                   () -> provider.lock(config("third")),

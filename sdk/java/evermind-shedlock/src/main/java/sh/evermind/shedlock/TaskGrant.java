@@ -1,0 +1,99 @@
+package sh.evermind.shedlock;
+
+import java.lang.System.Logger.Level;
+import java.lang.ref.Reference;
+import java.lang.ref.WeakReference;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.Optional;
+import net.javacrumbs.shedlock.support.LockException;
+import sh.evermind.Grant;
+import sh.evermind.HeldLock;
+import sh.evermind.LockClient;
+import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.LockLostException;
+import sh.evermind.errors.LockNotFoundException;
+import sh.evermind.errors.NotOwnerException;
+
+/** The grant of one run of a task. It is the current grant of its thread until it is released. */
+final class TaskGrant {
+  private static final System.Logger LOG =
+      System.getLogger("sh.evermind.shedlock.EvermindLockProvider");
+
+  /**
+   * The innermost grant is first. A lookup by name would give a run that has outlasted its lease
+   * the token of the next run. The references are weak, because a caller may never unlock.
+   */
+  private static final ThreadLocal<Deque<Reference<Grant>>> OF_THREAD =
+      ThreadLocal.withInitial(ArrayDeque::new);
+
+  private final LockClient client;
+  private final Grant grant;
+  private final Reference<Grant> registration;
+
+  TaskGrant(LockClient client, Grant grant) {
+    this.client = client;
+    this.grant = grant;
+    registration = new WeakReference<>(grant);
+    OF_THREAD.get().removeIf(reference -> reference.refersTo(null));
+    OF_THREAD.get().push(registration);
+  }
+
+  static Grant current() {
+    for (Reference<Grant> reference : OF_THREAD.get()) {
+      Grant grant = reference.get();
+      if (grant != null) {
+        return grant;
+      }
+    }
+    throw new IllegalStateException(
+        "this thread runs no locked task\nhint: call this in the method that has @SchedulerLock");
+  }
+
+  /** Adds to a lease that is not renewed. Returns the remaining lease, or empty if it was lost. */
+  Optional<Duration> extend(Duration by) {
+    try {
+      if (grant instanceof HeldLock lock) {
+        lock.ensureHeld();
+        return Optional.of(lock.remaining());
+      }
+      return Optional.of(client.extend(grant.key(), grant.uuid(), by));
+    } catch (NotOwnerException | LockNotFoundException | LockLostException e) {
+      return Optional.empty();
+    } catch (EvermindException | InterruptedException e) {
+      throw failure("extend", grant.key(), e);
+    }
+  }
+
+  /** Releases the grant from any thread, even if it was interrupted, as at shutdown. */
+  void release(Duration after) {
+    registration.clear();
+    try {
+      if (!client.release(grant, after)) {
+        throw new LockException("the release of lock \"" + grant.key() + "\" is not confirmed yet");
+      }
+    } catch (NotOwnerException | LockNotFoundException | LockLostException e) {
+      // ShedLock unlocks in a finally block, where an exception would replace the task's outcome.
+      // The client logs the loss of a lock that it renews.
+      if (!(grant instanceof HeldLock)) {
+        LOG.log(
+            Level.WARNING,
+            "lock \"{0}\" was lost before its task ended, so the task may have run twice: {1}\n"
+                + "hint: increase lockAtMostFor, or use EvermindLockProvider.renewing",
+            grant.key(),
+            e.getMessage());
+      }
+    } catch (EvermindException e) {
+      throw failure("release", grant.key(), e);
+    }
+  }
+
+  /** Returns ShedLock's exception for a failed request, and restores the interrupt status. */
+  static LockException failure(String operation, String name, Exception cause) {
+    if (cause instanceof InterruptedException) {
+      Thread.currentThread().interrupt();
+    }
+    return new LockException("failed to " + operation + " lock \"" + name + "\"", cause);
+  }
+}
