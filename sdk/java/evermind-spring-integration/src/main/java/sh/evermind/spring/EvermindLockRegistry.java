@@ -7,8 +7,8 @@ import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.integration.support.locks.DistributedLock;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
 import org.springframework.integration.support.locks.RenewableLockRegistry;
-import sh.evermind.Evermind;
 import sh.evermind.HeldLock;
+import sh.evermind.LockClient;
 import sh.evermind.LockRequest;
 import sh.evermind.errors.LockLostException;
 
@@ -28,7 +28,7 @@ import sh.evermind.errors.LockLostException;
  */
 public final class EvermindLockRegistry
     implements ExpirableLockRegistry<DistributedLock>, RenewableLockRegistry<DistributedLock> {
-  private final Evermind client;
+  private final LockClient client;
   private final Duration ttl;
 
   /**
@@ -36,7 +36,7 @@ public final class EvermindLockRegistry
    *
    * @param client the client for all requests, which the registry never closes
    */
-  public EvermindLockRegistry(Evermind client) {
+  public EvermindLockRegistry(LockClient client) {
     this(client, Duration.ofSeconds(10));
   }
 
@@ -47,7 +47,7 @@ public final class EvermindLockRegistry
    * @param ttl the lease of a lock that is acquired without a time-to-live: 1 ms to 24 hours
    * @throws IllegalArgumentException if {@code ttl} is out of range
    */
-  public EvermindLockRegistry(Evermind client, Duration ttl) {
+  public EvermindLockRegistry(LockClient client, Duration ttl) {
     this.client = Objects.requireNonNull(client, "client");
     this.ttl = ttl;
     // A wrong value should fail the start of the application, not its first lock.

@@ -7,19 +7,19 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.integration.support.locks.DistributedLock;
-import sh.evermind.Evermind;
+import sh.evermind.LockClient;
 import sh.evermind.LockRequest;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockLostException;
 
 /** The client's re-entrant lock, with a lease for each acquire and with Spring's exceptions. */
 final class RegistryLock implements DistributedLock {
-  private final Evermind client;
+  private final LockClient client;
   private final String key;
   private final LockRequest request;
   private final Lock lock;
 
-  RegistryLock(Evermind client, String key, LockRequest request) {
+  RegistryLock(LockClient client, String key, LockRequest request) {
     this.client = client;
     this.key = key;
     this.request = request;
