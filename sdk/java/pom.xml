@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<project xmlns="http://maven.apache.org/POM/4.0.0">
+<project xmlns="http://maven.apache.org/POM/4.0.0" child.project.url.inherit.append.path="false">
   <modelVersion>4.0.0</modelVersion>
 
   <groupId>sh.evermind</groupId>
@@ -7,13 +7,17 @@
   <version>0.2.0</version>
   <packaging>pom</packaging>
   <name>Evermind for Java</name>
+  <description>The Java client of the Evermind lock server, and its integrations.</description>
+  <url>${repository.url}</url>
 
   <licenses>
     <license>
       <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
     </license>
     <license>
       <name>MIT</name>
+      <url>https://opensource.org/license/mit</url>
     </license>
   </licenses>
 
@@ -22,6 +26,8 @@
     <module>evermind-junit</module>
     <module>evermind-shedlock</module>
     <module>evermind-spring-integration</module>
+    <module>evermind-spring-boot-starter</module>
+    <module>evermind-opentelemetry</module>
     <module>conformance</module>
     <module>examples</module>
     <module>fencing</module>
@@ -32,6 +38,10 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <junit.version>6.1.3</junit.version>
+    <shedlock.version>7.10.1</shedlock.version>
+    <spring-integration.version>7.2.0</spring-integration.version>
+    <!-- The release workflow sets the URL of the repository in which it runs. -->
+    <repository.url>https://evermind.sh</repository.url>
   </properties>
 
   <dependencyManagement>
@@ -130,4 +140,14 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- Otherwise every build would download the dependency lists of Spring Boot. -->
+    <profile>
+      <id>hosts</id>
+      <modules>
+        <module>hosts</module>
+      </modules>
+    </profile>
+  </profiles>
 </project>

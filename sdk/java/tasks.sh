@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The entry point for CI: tasks.sh lint | test | nightly | driver | overload | counter | format. Needs JDK 17+ and Maven.
+# The entry point for CI: tasks.sh lint | test | nightly | hosts | driver | overload | counter | format. Needs JDK 17+ and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -70,12 +70,25 @@ run_tests() {
       exit run == 0 || skipped > 0 }' ./*/target/surefire-reports/*.txt
 }
 
+# Tests the integrations with an old and the newest version of their frameworks.
+hosts() {
+  local options=(--activate-profiles hosts --projects 'hosts,evermind-opentelemetry' --also-make
+    -Dtest='sh/evermind/hosts/*Test,sh/evermind/opentelemetry/*Test' -Dsurefire.failIfNoSpecifiedTests=false)
+  run_tests "${options[@]}" -Dboot.version=3.5.16 -Dshedlock.version=6.10.0
+  run_tests "${options[@]}" -Dopentelemetry.version=1.68.0
+}
+
+# These modules have large dependencies, so only `nightly` checks them.
+default_modules=(--projects '!evermind-spring-boot-starter,!evermind-opentelemetry')
+
 case ${1:-} in
-  lint) maven spotless:check test-compile ;;
-  format) maven spotless:apply ;;
-  test) run_tests ;;
+  lint) maven "${default_modules[@]}" spotless:check test-compile ;;
+  format) maven --activate-profiles hosts spotless:apply ;;
+  test) run_tests "${default_modules[@]}" ;;
   nightly)
+    maven --activate-profiles hosts spotless:check
     maven --projects evermind-shedlock,evermind-spring-integration --also-make -DskipTests package javadoc:javadoc
+    hosts
     # Java 21 and later have virtual threads, and other socket and TLS code.
     newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
     newest=${EVERMIND_NEWEST_JAVA:-$newest}
@@ -85,11 +98,12 @@ case ${1:-} in
     fi
     run_tests -Djvm="$newest" -DexcludedGroups=
     ;;
+  hosts) hosts ;;
   driver) driver ;;
   overload) overload ;;
   counter) counter ;;
   *)
-    echo "usage: $0 lint | test | nightly | driver | overload | counter | format" >&2
+    echo "usage: $0 lint | test | nightly | hosts | driver | overload | counter | format" >&2
     exit 2
     ;;
 esac

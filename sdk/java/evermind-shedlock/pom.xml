@@ -9,11 +9,11 @@
   </parent>
 
   <artifactId>evermind-shedlock</artifactId>
+  <name>Evermind for ShedLock</name>
   <description>A ShedLock LockProvider that keeps its locks in Evermind.</description>
 
   <properties>
-    <shedlock.version>7.10.1</shedlock.version>
-    <!-- Tests that wait for 30 s of retries. -->
+    <!-- Tests that wait for leases and time limits. -->
     <excludedGroups>nightly</excludedGroups>
   </properties>
 

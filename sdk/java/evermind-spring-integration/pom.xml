@@ -9,11 +9,8 @@
   </parent>
 
   <artifactId>evermind-spring-integration</artifactId>
+  <name>Evermind for Spring Integration</name>
   <description>A Spring Integration LockRegistry that keeps its locks in Evermind.</description>
-
-  <properties>
-    <spring-integration.version>7.2.0</spring-integration.version>
-  </properties>
 
   <dependencies>
     <dependency>
