@@ -4,6 +4,7 @@
 #
 # Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` on
 # PyPI, and the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
+# For Maven Central and Go, see "Publishing" in sdk/README.md.
 name: Release
 
 on:
@@ -36,7 +37,14 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag is the version
         if: github.event_name == 'push'
-        run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+        run: |
+          grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep --line-regexp --fixed-strings "  <version>${GITHUB_REF_NAME#v}</version>" sdk/java/pom.xml
+          grep --line-regexp --fixed-strings "const Version = \"${GITHUB_REF_NAME#v}\"" sdk/go/client.go
+          # Applications ignore the `replace` of an integration, and get the client that it requires.
+          for file in sdk/go/integrations/*/go.mod; do
+            grep "evermind.sh/evermind $GITHUB_REF_NAME\$" "$file"
+          done
       - run: cargo xtask claims
       - run: .ci/run packages
         env:
@@ -109,3 +117,57 @@ jobs:
             "docker://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/evermind:$version"
         env:
           TOKEN: ${{ github.token }}
+
+  # These two are published from the tagged sources.
+  maven:
+    name: publish (maven)
+    if: github.event_name == 'push'
+    needs: [test, build]
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    environment: release
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+          server-id: central
+          server-username: CENTRAL_USERNAME
+          server-password: CENTRAL_PASSWORD
+      - run: sdk/java/tasks.sh release deploy -Drepository.url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+        env:
+          CENTRAL_USERNAME: ${{ secrets.CENTRAL_USERNAME }}
+          CENTRAL_PASSWORD: ${{ secrets.CENTRAL_PASSWORD }}
+          MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
+          MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
+
+  go:
+    name: publish (go)
+    if: github.event_name == 'push'
+    needs: [test, build]
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    environment: release
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - name: Tag each module with its directory
+        run: |
+          tags=()
+          for module in sdk/go sdk/go/integrations/*; do
+            tags+=("HEAD:refs/tags/$module/$GITHUB_REF_NAME")
+          done
+          git push --atomic origin "${tags[@]}"
+      - name: Check that the module proxy serves them
+        run: |
+          for module in sdk/go sdk/go/integrations/*; do
+            go mod download "$(go -C "$module" list -m)@$GITHUB_REF_NAME"
+          done

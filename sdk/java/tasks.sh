@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The entry point for CI: tasks.sh lint | test | nightly | hosts | driver | overload | counter | format. Needs JDK 17+ and Maven.
+# The entry point for CI: tasks.sh lint | test | nightly | hosts | release PHASE | driver | overload | counter | format. Needs JDK 17+ and Maven.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -78,6 +78,12 @@ hosts() {
   run_tests "${options[@]}" -Dopentelemetry.version=1.68.0
 }
 
+# Builds the published modules for Maven Central, up to a phase: `verify`, or `deploy` to publish.
+release() {
+  local modules=(evermind-*) IFS=,
+  maven --activate-profiles release --projects "${modules[*]}" --also-make -Dmaven.test.skip "$@"
+}
+
 # These modules have large dependencies, so only `nightly` checks them.
 default_modules=(--projects '!evermind-spring-boot-starter,!evermind-opentelemetry')
 
@@ -87,7 +93,7 @@ case ${1:-} in
   test) run_tests "${default_modules[@]}" ;;
   nightly)
     maven --activate-profiles hosts spotless:check
-    maven --projects evermind-shedlock,evermind-spring-integration --also-make -DskipTests package javadoc:javadoc
+    release verify -Dgpg.skip
     hosts
     # Java 21 and later have virtual threads, and other socket and TLS code.
     newest=$(printf '%s\n' /usr/lib/jvm/*-2[1-9]-*/bin/java | tail -n 1)
@@ -99,11 +105,12 @@ case ${1:-} in
     run_tests -Djvm="$newest" -DexcludedGroups=
     ;;
   hosts) hosts ;;
+  release) release "${@:2}" ;;
   driver) driver ;;
   overload) overload ;;
   counter) counter ;;
   *)
-    echo "usage: $0 lint | test | nightly | hosts | driver | overload | counter | format" >&2
+    echo "usage: $0 lint | test | nightly | hosts | release PHASE | driver | overload | counter | format" >&2
     exit 2
     ;;
 esac

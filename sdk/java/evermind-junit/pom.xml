@@ -9,6 +9,7 @@
   </parent>
 
   <artifactId>evermind-junit</artifactId>
+  <name>Evermind for JUnit</name>
   <description>A JUnit Jupiter extension that starts an Evermind node for tests.</description>
 
   <dependencies>

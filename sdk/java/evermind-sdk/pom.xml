@@ -9,6 +9,7 @@
   </parent>
 
   <artifactId>evermind-sdk</artifactId>
+  <name>Evermind client</name>
   <description>Distributed locks with fencing tokens: the Java client of Evermind.</description>
 
   <dependencies>
