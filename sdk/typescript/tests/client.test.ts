@@ -226,31 +226,26 @@ describe('a uuid', () => {
 });
 
 describe('a nested lock', () => {
-  test('is rejected at once, and the outer one stays held', async () => {
+  test('waits like any other call, and the outer one stays held', async () => {
     const key = 'nested/self';
-    const start = performance.now();
     await evermind.withLock({ key }, async ({ fencingToken }) => {
-      const refusal = { name: 'InvalidRequestError', code: 'reentrant' };
-      await expect(evermind.withLock({ key }, () => 0)).rejects.toMatchObject(refusal);
-      await expect(sleep(10).then(() => evermind.lock({ key }))).rejects.toMatchObject(refusal);
+      await expect(evermind.withLock({ key, wait: 100 }, () => 0)).rejects.toThrow(LockNotAcquiredError);
       expect(await evermind.withLock({ key: `${key}/other` }, () => 'inner')).toBe('inner');
-      await evermind.withLock({ key: `${key}/other` }, () =>
-        expect(evermind.withLock({ key }, () => 0)).rejects.toMatchObject(refusal),
-      );
       expect(await evermind.getLock({ key })).toMatchObject({ fencingToken });
     });
-    expect(performance.now() - start).toBeLessThan(3_000);
   });
 
   test('of a semaphore or a shared lock is rejected only if it would wait for its routine', async () => {
     const nested = (outer: LockOptions, ...inner: LockOptions[]): Promise<unknown> =>
-      evermind.withLock(outer, () => (inner[0] ? nested(inner[0], ...inner.slice(1)) : 'granted'));
+      evermind.withLock({ ...outer, wait: 0 }, () =>
+        inner[0] ? nested(inner[0], ...inner.slice(1)) : 'granted',
+      );
     const pool = { key: 'nested/pool', limit: 3 };
     const write = { key: 'nested/read' };
     const read = { ...write, mode: 'shared' } as const;
     expect(await nested(pool, pool, pool)).toBe('granted');
     expect(await nested(read, read)).toBe('granted');
-    const refusal = { code: 'reentrant' };
+    const refusal = { code: 'lock_held' };
     await expect(nested(pool, pool, { ...pool, permits: 2 })).rejects.toMatchObject(refusal);
     await expect(nested(read, write)).rejects.toMatchObject(refusal);
     await expect(nested(write, read)).rejects.toMatchObject(refusal);

@@ -46,7 +46,7 @@ describe('withLock', () => {
   }) => {
     const cluster = await Cluster.start();
     onTestFinished(() => cluster.stop());
-    const evermind = cluster.client();
+    const evermind = cluster.client({ timeout: 3_000 });
     const own = new Error('own');
     const now = clockWithoutStalls(onTestFinished);
     let ended = 0;
@@ -62,7 +62,7 @@ describe('withLock', () => {
         throw own;
       }),
     ]);
-    expect(now() - ended).toBeLessThan(2_500);
+    expect(now() - ended).toBeLessThan(3_500);
     expect(results).toEqual([
       { status: 'fulfilled', value: 'returned' },
       { status: 'rejected', reason: own },
@@ -79,7 +79,7 @@ describe('withLock', () => {
   test('does not hang on hanging nodes when it releases the lock', async ({ expect, onTestFinished }) => {
     const cluster = await Cluster.start();
     onTestFinished(() => cluster.stop());
-    const evermind = cluster.client();
+    const evermind = cluster.client({ timeout: 3_000 });
     const now = clockWithoutStalls(onTestFinished);
     let ended = 0;
     const result = await evermind.withLock({ key: 'hung', lease: 60_000 }, () => {
@@ -87,7 +87,7 @@ describe('withLock', () => {
       ended = now();
       return 'returned';
     });
-    expect(now() - ended).toBeLessThan(2_500);
+    expect(now() - ended).toBeLessThan(3_500);
     expect(result).toBe('returned');
   });
 

@@ -79,7 +79,6 @@ describe('a call', () => {
       [403, 'licence_inactive'],
       [404, 'lock_not_found'],
       [409, 'grant_ended'],
-      [422, 'idempotency_mismatch'],
       [423, 'lock_held'],
       [500, 'something_new'],
     ] as const) {
@@ -167,8 +166,8 @@ describe('an extension', () => {
 });
 
 describe('giving up', () => {
-  // Each takes 30 s, so they run at the same time.
-  test('happens after 30 s of failures', async ({ onTestFinished }) => {
+  // Each takes 3 s, so they run at the same time.
+  test('happens after 3 s of failures', async ({ onTestFinished }) => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     const unknown = await scripted(({ path }) =>
       path === '/lock/release' ? problem(404, 'lock_not_found') : problem(504, 'outcome_unknown'),
@@ -179,12 +178,12 @@ describe('giving up', () => {
     const start = now();
     const [first, second, third, fourth] = await Promise.allSettled([
       new Evermind({ apiKey, endpoint: dead }).release({ key: 'k', uuid: 'u' }),
-      new Evermind({ apiKey, endpoint: unknown.url }).acquire({ key: 'k' }),
-      new Evermind({ apiKey, endpoint: soft.url }).acquire({ key: 'k', uuid: 'u', softFail: true }),
+      new Evermind({ apiKey, endpoint: unknown.url }).acquire({ key: 'k', wait: 0 }),
+      new Evermind({ apiKey, endpoint: soft.url }).acquire({ key: 'k', uuid: 'u', wait: 0, softFail: true }),
       new Evermind({ apiKey, endpoint: [dead, leaderless.url] }).release({ key: 'k', uuid: 'u' }),
     ]);
-    expect(performance.now() - start).toBeGreaterThan(25_000);
-    expect(now() - start).toBeLessThan(31_000);
+    expect(performance.now() - start).toBeGreaterThan(2_900);
+    expect(now() - start).toBeLessThan(4_000);
     expect(first).toMatchObject({
       reason: { code: 'unreachable', message: expect.stringMatching(/ECONNREFUSED/) as string },
     });

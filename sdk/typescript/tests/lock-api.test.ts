@@ -97,19 +97,19 @@ describe('acquire, extend, release', () => {
     expect(other.fencingToken).toBeGreaterThan(first.fencingToken);
   });
 
-  test('the prefix is added to every key', async () => {
+  test('the prefix is added to every key, and removed from results', async () => {
     const billing = client({ prefix: 'api/billing:' });
     const grant = await billing.acquire({ key: 'k' });
-    expect(grant.config.key).toBe('api/billing:k');
+    expect(grant.config.key).toBe('k');
     expect(await evermind.getLock({ key: 'api/billing:k' })).toMatchObject({
       fencingToken: grant.fencingToken,
     });
     expect(await billing.getLock({ key: 'k' })).toMatchObject({
-      key: 'api/billing:k',
+      key: 'k',
       waiting: 0,
       fifo: false,
     });
-    expect((await billing.listLocks()).locks.map(({ key }) => key)).toEqual(['api/billing:k']);
+    expect((await billing.listLocks()).locks.map(({ key }) => key)).toEqual(['k']);
     await billing.release({ key: 'k', uuid: grant.config.uuid });
     expect(await billing.getLock({ key: 'k' })).toBeNull();
   });

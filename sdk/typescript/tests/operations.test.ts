@@ -197,8 +197,8 @@ describe('an operation of an expired client', () => {
     ['client_expired', ['cut', expired]],
     // Nothing was done, but the request was sent.
     ['client_expired', [problem(503, 'no_leader'), expired]],
-    ['operation_stale', [stale]],
-    ['operation_stale', [softened(stale)]],
+    ['operation_stale', ['cut', stale]],
+    ['operation_stale', ['cut', softened(stale)]],
   ] as const)('an extension that may have been applied fails: %s', async (code, script) => {
     const { node, evermind } = await answering(...script);
     await expect(calls.extend(evermind)).rejects.toMatchObject({
@@ -224,7 +224,11 @@ describe('an operation of an expired client', () => {
   );
 
   test('a release that may have been applied is repeated, and the lock is released if another or none holds it', async () => {
-    for (const before of [['cut', expired], [problem(504, 'outcome_unknown'), expired], [stale]] as const) {
+    for (const before of [
+      ['cut', expired],
+      [problem(504, 'outcome_unknown'), expired],
+      ['cut', stale],
+    ] as const) {
       for (const last of [released, free, taken]) {
         const { node, evermind } = await answering(...before, last);
         expect(await calls.release(evermind)).toEqual({ released: true, message: null });
@@ -263,10 +267,6 @@ describe('an operation of an expired client', () => {
 
   test('is not sent again for ever', async () => {
     const node = await scripted(() => expired);
-    const real = performance.now.bind(performance);
-    // The clock runs 30 times as fast.
-    const start = real();
-    vi.spyOn(performance, 'now').mockImplementation(() => start + (real() - start) * 30);
     const call = calls.acquire(new Evermind({ apiKey, endpoint: node.url }));
     await expect(call).rejects.toMatchObject({ code: 'outcome_unknown', cause: { code: 'client_expired' } });
     expect(node.seen.length).toBeLessThan(100);

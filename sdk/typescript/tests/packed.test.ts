@@ -64,6 +64,10 @@ describe('the packed packages', () => {
       'node.cjs.map',
       'node.js',
       'node.js.map',
+      'testing.cjs',
+      'testing.d.cts',
+      'testing.d.ts',
+      'testing.js',
     ]);
     expect(await files('evermind')).toEqual(['bin.js', 'index.cjs', 'index.d.cts', 'index.d.ts', 'index.js']);
     const manifest = JSON.parse(
@@ -86,7 +90,7 @@ describe('the packed packages', () => {
     expect(await smoke('smoke.cjs')).toEqual({ token: expect.any(Number) as number, refused: true });
   });
 
-  test('use node:http only in Node', async () => {
+  test('use sockets only in Node', async () => {
     const script = `console.log(import.meta.resolve('@evermind-sh/sdk'))`;
     for (const runtime of ['node', 'bun', 'deno', 'workerd', 'browser']) {
       // Bun and Deno also match the condition `node`.

@@ -79,7 +79,7 @@ describe('a proxy whose node is down', () => {
     expect(other.seen).toHaveLength(0);
   });
 
-  test('fails after 30 s if there is no other endpoint', async () => {
+  test('fails at its time limit if there is no other endpoint', async () => {
     const proxy = await scripted(() => ({ status: 502, body: 'bad gateway' }));
     const call = new Evermind({ apiKey, endpoint: proxy.url }).release({ key: 'k', uuid: 'u' });
     const error: unknown = await call.catch((error: unknown) => error);
@@ -95,9 +95,9 @@ describe('a proxy that closes idle requests', () => {
     const proxy = await scripted(async (seen) => {
       if (seen.path !== '/lock/acquire') return willing(seen);
       at.push(performance.now() - start);
-      // Twelve times: longer in all than the time after which a call fails.
+      // Four times: longer in all than the time after which a call fails.
       await sleep(3_000);
-      return performance.now() - start > 36_000 ? granted(seen) : { status: 504, body: 'gateway time-out' };
+      return performance.now() - start > 10_000 ? granted(seen) : { status: 504, body: 'gateway time-out' };
     });
     const evermind = new Evermind({ apiKey, endpoint: proxy.url });
     await evermind.acquire({ key: 'k', retryAttempts: 600, retryDelay: 1_000 });

@@ -29,7 +29,7 @@ describe.concurrent('without a binary', () => {
     }
   });
 
-  test('without any node the exit code is 69, after 30 s', async ({ expect }) => {
+  test('without any node the exit code is 69', async ({ expect }) => {
     const url = `http://127.0.0.1:${await freePort()}`;
     const said = await evermind(['keys', 'delete', 'evk_x', '-l', 'evl_x', '--url', url]);
     expect(said).toMatchObject({ code: 69, stdout: '' });

@@ -6,6 +6,9 @@ import { Evermind, type EvermindOptions } from '@evermind-sh/sdk';
 import { binary } from './binary.ts';
 import { until } from './until.ts';
 
+/** The `timeout` of clients in ms: on a busy machine a real cluster can stall for seconds. */
+export const TIMEOUT = 30_000;
+
 /** The output of `evermind dev --json`. */
 export interface Announcement {
   readonly endpoints: readonly string[];
@@ -55,7 +58,12 @@ export class Cluster {
 
   /** A client of all three nodes. */
   client(options: Partial<EvermindOptions> = {}): Evermind {
-    return new Evermind({ apiKey: this.announcement.apiKey, endpoint: this.endpoints, ...options });
+    return new Evermind({
+      apiKey: this.announcement.apiKey,
+      endpoint: this.endpoints,
+      timeout: TIMEOUT,
+      ...options,
+    });
   }
 
   /** The leader. */

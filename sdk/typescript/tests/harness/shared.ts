@@ -3,7 +3,7 @@ import { inject } from 'vitest';
 
 import { Evermind, type EvermindOptions } from '@evermind-sh/sdk';
 
-import { type Announcement, Cluster } from './cluster.ts';
+import { type Announcement, Cluster, TIMEOUT } from './cluster.ts';
 
 declare module 'vitest' {
   export interface ProvidedContext {
@@ -26,5 +26,5 @@ export function shared(): Announcement {
 /** A client of the shared cluster. */
 export function client(options: Partial<EvermindOptions> = {}): Evermind {
   const { apiKey, endpoints } = shared();
-  return new Evermind({ apiKey, endpoint: endpoints, ...options });
+  return new Evermind({ apiKey, endpoint: endpoints, timeout: TIMEOUT, ...options });
 }

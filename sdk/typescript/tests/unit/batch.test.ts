@@ -31,12 +31,12 @@ describe('calls', () => {
     expect(requests()).toEqual(['[acquire a, acquire b]', '[release c, release d]', 'extend e']);
   });
 
-  test('are not delayed by stalled requests', async () => {
+  test('are not delayed by stalled requests while their lane has room', async () => {
     const { evermind, seen } = batching();
     for (let nth = 1; nth <= 20; nth++) {
       void acquire(evermind, ['a', 'b']);
       await turn();
-      expect(seen).toHaveLength(nth);
+      expect(seen).toHaveLength(Math.min(nth, 16));
     }
   });
 
@@ -69,7 +69,7 @@ describe('calls', () => {
     await vi.advanceTimersByTimeAsync(1_990);
     expect(seen).toHaveLength(2);
     await vi.advanceTimersByTimeAsync(100);
-    expect(seen[1]?.operations).toEqual(seen[0]?.operations.slice(2));
+    expect(seen[1]?.operations).toEqual([{ ...seen[0]?.operations[2], operation: '3/3' }]);
     expect(seen[2]?.operations).toMatchObject([{ client: seen[0]?.operations[2]?.client, operation: '3/3' }]);
     seen[2]?.answer();
     expect(await calls).toMatchObject([GRANTED, { reason: { code: 'invalid_request' } }, GRANTED]);
@@ -80,27 +80,10 @@ describe('calls', () => {
     const calls = Promise.all(['a', 'b'].map((key) => evermind.acquire({ key })));
     await vi.advanceTimersByTimeAsync(1_500);
     expect(new Set(seen.map(({ host }) => host)).size).toBe(2);
-    expect(seen.map(({ isBatch }) => isBatch)).toEqual([true, false, false]);
+    expect(seen.map(({ isBatch }) => isBatch)).toEqual([true, true]);
     seen[0]?.answer();
     expect((await calls).map(({ remaining }) => remaining())).toEqual([8_400, 8_400]);
     expect(seen.slice(1).every(({ signal }) => signal.aborted)).toBe(true);
-  });
-
-  test('are hedged in batches beyond 64 single requests in progress', async () => {
-    const { evermind, seen } = batching(undefined, { endpoint: ['http://a', 'http://b'] });
-    // Single requests stop counting when they are cancelled, and when they are answered.
-    for (const answered of [0, 1, 0]) {
-      const calls = Promise.all(keysOf(200).map((key) => evermind.extend({ key, uuid: 'u', extendBy: 1 })));
-      await turn();
-      // The timers fire in one turn, as they do with `node:http`.
-      vi.advanceTimersByTime(1_100);
-      await turn();
-      const singles = seen.filter(({ isBatch }) => !isBatch);
-      expect(singles).toHaveLength(64);
-      seen.splice(0).slice(answered).forEach(willing);
-      await calls;
-      await vi.advanceTimersByTimeAsync(15_000);
-    }
   });
 
   test.for([[[]], [[null, null]], [{}]])('use no result of the malformed response %j', async ([body]) => {
@@ -112,7 +95,7 @@ describe('calls', () => {
     expect(await after(100, calls)).toMatchObject(Array(2).fill({ reason: { code: 'lock_not_found' } }));
   });
 
-  test('use single requests for 10 s after a failed batch', async () => {
+  test('use single requests for 10 s after a refused batch', async () => {
     const { evermind, seen } = batching((exchange) => {
       if (exchange.isBatch) exchange.respond(new Response('', { status: 404 }));
       else exchange.answer();

@@ -49,8 +49,8 @@ test('a refusal has the key of the lock that is held', async () => {
       prefix: 'p/',
     },
   );
-  await expect(evermind.lock('a')).rejects.toMatchObject({ key: 'p/a' });
-  await expect(evermind.lock(['a', 'b'])).rejects.toMatchObject({ key: 'p/b' });
+  await expect(evermind.lock('a')).rejects.toMatchObject({ key: 'a' });
+  await expect(evermind.lock(['a', 'b'])).rejects.toMatchObject({ key: 'b' });
 });
 
 test('a call without a routine acquires nothing', async () => {

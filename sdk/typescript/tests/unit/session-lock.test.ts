@@ -83,7 +83,7 @@ describe('a lock of a session', () => {
   });
 });
 
-test('closing a session takes at most 2 s, and does not reject', async () => {
+test('closing a session takes at most 3 s, and does not reject', async () => {
   const { evermind } = faked((asked) => (asked.path.endsWith('/close') ? 'hang' : healthy(asked)));
-  expect(await after(2_100, (await evermind.session()).close())).toBe(false);
+  expect(await after(3_010, (await evermind.session()).close())).toBe(false);
 });
