@@ -22,7 +22,7 @@ const CLASSES = {
 };
 
 let evermind;
-let endpoint;
+let connection;
 /** The controllers of the commands that have no result yet, by id. */
 const pending = new Map();
 /** The locks and sessions by id, as `{ handle, end, inside }`. */
@@ -40,11 +40,11 @@ function terms({ key, keys, lease, wait, uuid, mode, limit, maxHold }, signal) {
 function scoped({ id, fail }, call) {
   return new Promise((started, failed) => {
     const outcome = call(async (lock) => {
-      const { fencingToken, fenceFrom, uuid, signal } = lock;
+      const { key, fencingToken, fenceFrom, uuid, signal } = lock;
       const isLost = await new Promise((finish) => {
         const end = () => (finish(false), outcome);
         held.set(id, { handle: lock, end, inside: AsyncResource.bind((task) => task()) });
-        started({ fencingToken, fenceFrom, uuid, remaining: lock.remaining() });
+        started({ key, fencingToken, fenceFrom, uuid, remaining: lock.remaining() });
         aborted(signal).then(() => finish(true));
       });
       if (isLost) write({ id, type: 'lost' });
@@ -55,14 +55,25 @@ function scoped({ id, fail }, call) {
 }
 
 const OPERATIONS = {
-  connect({ endpoints, apiKey }) {
-    endpoint = endpoints;
-    evermind = new Evermind({ apiKey, endpoint });
-    return { batches: true };
+  connect({ id, endpoints, apiKey, timeout, prefix, telemetry, traceparent }) {
+    const onEvent = ({ type, key, waited, outcome }) => {
+      const event = type === 'lost' ? 'loss' : type;
+      write({ id, type: 'telemetry', event, key, waited, granted: outcome === 'granted' });
+      throw new Error('a faulty hook');
+    };
+    connection = { endpoint: endpoints, timeout };
+    evermind = new Evermind({
+      ...connection,
+      apiKey,
+      prefix,
+      onEvent: telemetry ? onEvent : undefined,
+      traceparent: () => traceparent,
+    });
+    return { batches: true, refusesReentry: false };
   },
   async acquire(command, signal) {
     const { fencingToken, config, remaining } = await evermind.acquire(terms(command, signal));
-    return { fencingToken, uuid: config.uuid, remaining: remaining() };
+    return { key: config.key, fencingToken, uuid: config.uuid, remaining: remaining() };
   },
   async extend({ key, uuid, by }, signal) {
     return { remaining: (await evermind.extend({ key, uuid, extendBy: by, signal })).remaining() };
@@ -107,7 +118,7 @@ const OPERATIONS = {
     pending.get(of)?.abort();
   },
   async createKey({ licenceKey }, signal) {
-    await createApiKey({ licenceKey, endpoint, signal });
+    await createApiKey({ ...connection, licenceKey, signal });
   },
   close: () => evermind.close(),
 };

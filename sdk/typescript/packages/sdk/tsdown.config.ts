@@ -14,7 +14,7 @@ export default defineConfig([
     sourcemap: true,
   },
   {
-    // The same client with `node:http`, for the export condition `node`.
+    // The same client on Node's sockets, for the export condition `node`.
     entry: { node: 'src/index.ts' },
     format: ['esm', 'cjs'],
     platform: 'node',
@@ -24,13 +24,25 @@ export default defineConfig([
     sourcemap: true,
     plugins: [
       {
-        name: 'native',
+        name: 'runtime',
         resolveId(source, importer) {
-          return source === './native.js' ? this.resolve('../../node/native.ts', importer) : null;
+          if (!source.endsWith('/runtime.js')) return null;
+          return this.resolve(source.replace('runtime.js', '../node/runtime.ts'), importer);
         },
       },
     ],
     // The other build's files are here too.
+    clean: false,
+  },
+  {
+    entry: 'node/testing.ts',
+    tsconfig: 'node/tsconfig.json',
+    format: ['esm', 'cjs'],
+    platform: 'node',
+    target: 'node20',
+    fixedExtension: false,
+    dts: true,
+    banner: { dts: '/// <reference lib="esnext.disposable" />' },
     clean: false,
   },
 ]);

@@ -9,11 +9,9 @@ import { withoutBatches } from '../harness/faked.ts';
 vi.hoisted(() => vi.stubGlobal('Bun', {}));
 
 describe('slots', () => {
-  const ignore = () => undefined;
-
   test('of one name are at most half, and given in order of arrival', () => {
     const slots = new Slots(4);
-    const claim = () => slots.claim('a', ignore);
+    const claim = () => slots.claim('a');
     const [first, second, third, fourth, fifth] = [claim(), claim(), claim(), claim(), claim()];
     expect([first, second, third].map(({ granted }) => granted)).toEqual([true, true, false]);
     // An aborted caller neither delays the next ones nor keeps a slot.
@@ -26,7 +24,7 @@ describe('slots', () => {
 
   test('are limited, and names take turns', () => {
     const slots = new Slots(1);
-    const claim = (name: string) => slots.claim(name, ignore);
+    const claim = (name: string) => slots.claim(name);
     const [first, second, third, other] = [claim('a'), claim('a'), claim('a'), claim('b')];
     expect(other.granted).toBe(false);
     slots.leave(first);

@@ -15,7 +15,7 @@ export interface ErrorDetails {
   readonly retryAfter?: number | undefined;
   /** The response body: the API's error object, or the text from another server such as a proxy. */
   readonly body?: Problem | string | undefined;
-  /** The key of the lock that was refused or lost, with the client's prefix, if it is one key. */
+  /** The key of the lock that was refused or lost, without the client's prefix, if it is one key. */
   readonly key?: string | undefined;
   /** The underlying error, if any. */
   readonly cause?: unknown;
@@ -87,7 +87,7 @@ export class AuthError extends EvermindError {}
 export class RateLimitedError extends EvermindError {}
 /**
  * The cluster is unavailable. With `no_leader`, `no_cluster`, `not_ready`, `restoring`, `stopping`
- * or `wrong_cluster` (only nodes of another cluster responded), the request had no effect. With
+ * or `wrong_cluster` (only nodes of another cluster responded), the last request had no effect. With
  * `unreachable`, no node responded, and a request that was sent before its connection broke may
  * have taken effect.
  */
@@ -157,6 +157,21 @@ const BY_CODE: Record<string, typeof EvermindError> = {
  */
 export function isNothingDone(error: EvermindError | undefined): boolean {
   return [...NOT_SERVING, 'internal'].includes(error?.code ?? '');
+}
+
+/**
+ * Returns true if the request may have taken effect despite the error. A proxy may have replaced
+ * the response, and 421, 429 and 503 do not rule out that an earlier attempt succeeded.
+ */
+export function isUnsure(error: EvermindError | undefined): boolean {
+  // Only an error of the API has an object as its body.
+  const status = typeof error?.body === 'object' ? (error.status ?? 0) : 0;
+  return error !== undefined && (status < 400 || status >= 500 || [408, 421, 429].includes(status));
+}
+
+/** Returns true if the error reports the state of the lock, rather than a fault of the request. */
+export function isDecision({ body, status }: EvermindError): boolean {
+  return typeof body === 'object' && (status === 404 || status === 409 || status === 423);
 }
 
 /** Creates an error of the class for its code. */

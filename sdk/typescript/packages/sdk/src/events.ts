@@ -4,12 +4,12 @@ import type { Leader, LockEvent, LocksPage, LockView, WatchOptions } from './con
 import { notUnderstood } from './http/exchange.js';
 
 /**
- * The duration of a long poll, and the time for its response after that, in ms. Only a response
+ * The duration of a long poll, and the time limit of its request, in ms. Only a response
  * shows that a node is alive, so both are short: two silent attempts fit into the default lease.
  */
-const POLL = { window: 3_000, grace: 1_500 };
-/** Repeats a read after 1 s without a response, even if there is only one endpoint. */
-const READ = { hedge: 1_000 };
+const POLL_WAIT = 3_000;
+const POLL = { pollTimeout: 4_500, timeout: Infinity };
+const READ = { timeout: Infinity };
 
 type Query = Record<string, string>;
 
@@ -43,7 +43,7 @@ export async function* watch(
     const page =
       cursor === undefined
         ? undefined
-        : await read('/v1/events', { ...filter, after: cursor, wait: String(POLL.window) }, 'cursor_gone');
+        : await read('/v1/events', { ...filter, after: cursor, wait: String(POLL_WAIT) }, 'cursor_gone');
     if (page) {
       ({ events, cursor } = eventsPage(page));
       events = events.filter((event) => isNews(event, listed.get(event.key)));
@@ -123,10 +123,12 @@ export async function* leaders(
   let leads: boolean | undefined;
   let isListed = false;
   for await (const { type, fencingToken = 0, owner, metadata, released } of events) {
+    if (type === 'progress' && !isListed) newest = 0;
     if (type === 'lagged') isListed = false;
     else if ((type === 'held' && !released) || type === 'granted') {
       isListed = true;
-      if (fencingToken <= newest) continue;
+      // A snapshot is the current state. After a restore, its token may be lower.
+      if (type === 'held' ? leads && fencingToken === newest : fencingToken <= newest) continue;
       newest = fencingToken;
       leads = true;
       yield { fencingToken, value: owner, metadata };

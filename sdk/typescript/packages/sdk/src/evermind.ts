@@ -14,22 +14,29 @@ import type {
   SessionOptions,
   WatchOptions,
 } from './contract.js';
+import { disposeWith } from './disposable.js';
+import { EvermindError } from './errors.js';
 import { leaders, watch } from './events.js';
+import { Lock } from './handle.js';
 import { hasNumbers, notUnderstood } from './http/exchange.js';
-import { Lock } from './lock.js';
+import { LeasedGrant } from './lock.js';
 import { Session } from './session.js';
 
 /** Keeps a lock alive by extending its lease. */
-const LEASE: Keeper<Lock> = { create: (core, reply, terms) => new Lock(core.transport, reply, terms) };
+const LEASE: Keeper = { create: (core, reply, terms) => new LeasedGrant(core, reply, terms) };
+/** A frozen node cannot deliver a grant, so a candidate asks another node every 4 s. */
+const CANDIDATE: Keeper = { ...LEASE, successorAfter: 4_000 };
 
 /**
  * A client of one Evermind cluster.
  *
- * After network errors, 429, 503 and 504, every call is retried for at most 30 s, with exponential
- * backoff and full jitter. A retried call takes effect at most once. After 30 s, or after any other
- * error, the call rejects with an {@link EvermindError}. Elections and watchers have no such limit.
+ * After network errors, 429, 503 and 504, a call is retried until its time limit: its wait plus the
+ * option `timeout`. A retried call takes effect at most once. At the limit, or after any other error,
+ * the call rejects with an {@link EvermindError}. Elections and watchers have no such limit.
  */
 export class Evermind extends Requests {
+  /** Calls {@link Evermind.close} at the end of `await using`. Missing if the runtime does not support it. */
+  declare [Symbol.asyncDispose]: () => Promise<void>;
   readonly #core: Core;
   #closed: Promise<void> | undefined;
 
@@ -54,8 +61,8 @@ export class Evermind extends Requests {
    * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
    * `fencingToken` on to the resource that the lock protects.
    *
-   * Locks are not re-entrant. A call that could only wait for its own routine rejects with the code
-   * `reentrant` in Node, Deno and Bun. In other runtimes the call waits until it times out.
+   * Locks are not re-entrant: a nested call for the same lock waits like any other, and fails at the
+   * end of its wait. Pass the lock on instead.
    *
    * @throws the routine's own error; {@link LockLostError} if the lock was lost, even if `routine` returned;
    * the errors of {@link Evermind.acquire}, in which case `routine` did not run.
@@ -82,8 +89,23 @@ export class Evermind extends Requests {
   lock(key: Keys, options?: LockTerms): Promise<Lock>;
   /** Acquires the lock `options.key` or all of `options.keys`, and extends the lease until the release. */
   lock(options: LockOptions): Promise<Lock>;
-  lock(key: Keys | LockOptions, options?: LockTerms): Promise<Lock> {
-    return take(this.#core, LEASE, key, options);
+  async lock(key: Keys | LockOptions, options?: LockTerms): Promise<Lock> {
+    return new Lock(await take(this.#core, LEASE, key, options));
+  }
+
+  /**
+   * Acquires a lock like {@link Evermind.lock}, but resolves to null if it is held. It waits only if
+   * the option `wait` is set.
+   *
+   * @throws the other errors of {@link Evermind.acquire}. An outage is an error, never null.
+   */
+  async tryLock(key: Keys, options?: Omit<LockTerms, `retry${string}`>): Promise<Lock | null> {
+    try {
+      return await this.lock(key, { ...options, wait: options?.wait ?? 0 });
+    } catch (error) {
+      if (EvermindError.is(error) && error.code === 'lock_held') return null;
+      throw error;
+    }
   }
 
   /**
@@ -101,7 +123,7 @@ export class Evermind extends Requests {
     const routine = checkRoutine(typeof second === 'function' ? second : third);
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
     const terms = { ...options, owner: value, wait: Infinity };
-    return hold(core, await core.persist(options.signal, () => take(core, LEASE, name, terms)), routine);
+    return hold(core, await core.persist(options.signal, () => take(core, CANDIDATE, name, terms)), routine);
   }
 
   /**
@@ -151,13 +173,16 @@ export class Evermind extends Requests {
   }
 
   /**
-   * Closes the client, within about 4 s even without a network. Never rejects. Pending and later
+   * Closes the client, within its `timeout` even without a network. Never rejects. Pending and later
    * calls reject with the code `client_closed`, and the signals of all locks and sessions are aborted.
    *
    * Sessions and the locks of `lock` and `withLock` are released, but never while a routine runs.
-   * Routines get 2 s to return; after that, their locks and all sessions are left to expire.
+   * Routines get 2 s to return; after that, their locks and all sessions are left to expire. Releases
+   * in progress are finished.
    */
   close(): Promise<void> {
     return (this.#closed ??= this.#core.transport.close(this.#core.drain));
   }
 }
+
+disposeWith(Evermind, (evermind) => evermind.close());

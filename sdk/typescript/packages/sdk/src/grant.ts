@@ -1,23 +1,21 @@
-/// <reference lib="esnext.disposable" preserve="true" />
+import type { ClockWatch } from './client/clock-watch.js';
+import { warn } from './client/environment.js';
+import type { TelemetryEvent, Trouble } from './client/options.js';
+import type { ReleaseOutcome, Releases } from './client/releases.js';
 import type { AcquireResponse, ReleaseTerms, Reliance } from './contract.js';
-import { EvermindError, LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
-import { type Reply, unanswered } from './http/exchange.js';
-import type { Affinity } from './http/operations.js';
+import { LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
+import type { Reply } from './http/exchange.js';
 import type { Transport } from './http/transport.js';
 import { onAbort } from './timers.js';
 
 /** The longest `after` of a release that the server allows, in ms. */
 const AFTER_MAX = 86_400_000;
-/** Timeout of a release, in ms. */
-const RELEASE_MAX = 2_000;
-/** Hedge delay of a release, in ms: short enough to reach three nodes. */
-const RELEASE_HEDGE = 400;
 
 /** A held lock, as passed to the routine of {@link Evermind.withLock}. */
 export interface HeldLock extends Reliance {
-  /** The lock's key, with the client's prefix. With several keys, the first in byte order. */
+  /** The lock's key, without the client's prefix. With several keys, the first in byte order. */
   readonly key: string;
-  /** The keys of all locks in this grant, including the client's prefix. */
+  /** The keys of all locks in this grant, without the client's prefix. */
   readonly keys: readonly string[];
   /** Identifies the holder. Keep it secret: it authorizes extending and releasing the lock. */
   readonly uuid: string;
@@ -52,14 +50,20 @@ export interface Terms {
   /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
-  /** Called when the lock was released or lost. */
-  readonly over: (lock: HeldLock) => void;
-  /** Called once if the lock is lost. Must not throw. */
-  readonly onLost?: ((error: LockLostError, lock: HeldLock) => void) | undefined;
+}
+
+/** The part of the client that its grants use. */
+export interface GrantOwner {
+  readonly prefix: string;
+  readonly transport: Transport;
+  readonly releases: Releases;
+  readonly clockWatch: ClockWatch;
+  readonly onEvent: ((event: TelemetryEvent) => void) | undefined;
+  forget(lock: HeldLock): void;
+  report(trouble: Trouble): void;
 }
 
 /** A held lock that the client keeps alive, by its lease or by a session. */
-// eslint-disable-next-line @typescript-eslint/no-unsafe-declaration-merging -- the rest is below the class
 export abstract class Grant implements HeldLock {
   readonly key: string;
   readonly keys: readonly string[];
@@ -67,6 +71,7 @@ export abstract class Grant implements HeldLock {
   readonly fencingToken: number;
   readonly fenceFrom: number;
   abstract readonly remaining: () => number;
+  readonly #owner: GrantOwner;
   readonly #terms: Terms;
   readonly #session: AbortSignal | undefined;
   readonly #routine = new AbortController();
@@ -75,13 +80,14 @@ export abstract class Grant implements HeldLock {
   #released: Promise<boolean> | undefined;
 
   /** @internal */
-  constructor(reply: Reply, terms: Terms, session?: AbortSignal) {
+  constructor(owner: GrantOwner, reply: Reply, terms: Terms, session?: AbortSignal) {
     const { config, fencingToken, fenceFrom } = reply.body as AcquireResponse;
     this.key = config.key;
     this.keys = config.keys ?? [this.key];
     this.uuid = config.uuid;
     this.fencingToken = fencingToken;
     this.fenceFrom = fenceFrom ?? (config.limit ? 0 : fencingToken);
+    this.#owner = owner;
     this.#terms = terms;
     this.#session = session;
     const { signal } = terms;
@@ -96,14 +102,7 @@ export abstract class Grant implements HeldLock {
     return this.#routine.signal;
   }
 
-  /**
-   * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the release
-   * within 2 s. Otherwise a lock with a lease expires, and the release of a session's lock is
-   * repeated while the session lasts, unless the lock was adopted. With `after`, the lock stays
-   * closed to all clients for that many ms, but not beyond its lease or session.
-   *
-   * @throws {@link LockLostError} if the lock was already lost.
-   */
+  /** Implements {@link Lock.release}. */
   release(terms?: ReleaseTerms): Promise<boolean> {
     return (this.#released ??= this.#release(terms?.after));
   }
@@ -122,13 +121,13 @@ export abstract class Grant implements HeldLock {
       this.#finish();
       this.#routine.abort(this.#lost);
       // A session reports its own end.
-      if (!this.#session?.aborted) this.#terms.onLost?.(this.#lost, this);
+      if (!this.#session?.aborted) this.#owner.report({ type: 'lost', error: this.#lost, key });
     }
     return this.#lost;
   }
 
-  /** @internal Starts watching the lock. Throws if it is already lost. */
-  abstract begin(): Promise<void> | undefined;
+  /** @internal Starts watching the lock, and returns by the monotonic time `limit`. Throws if it is already lost. */
+  abstract begin(limit: number): Promise<void> | undefined;
 
   /** @internal Signals the loss if the grant has ended. */
   abstract check(): void;
@@ -136,8 +135,8 @@ export abstract class Grant implements HeldLock {
   /** @internal Stops all timers and requests. */
   protected abstract stop(): void;
 
-  /** @internal Sends the release, like {@link releaseQuietly}. */
-  protected abstract sendRelease(doubted: boolean, after?: number): Promise<EvermindError | undefined>;
+  /** @internal Returns the latest monotonic time in ms at which the lock expires without a release. */
+  protected abstract expiresBy(): number;
 
   /** @internal Returns true once the lock is lost, or its release has begun. */
   protected hasEnded(): boolean {
@@ -151,62 +150,36 @@ export abstract class Grant implements HeldLock {
     this.#finish();
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
-    const error = await this.sendRelease(doubted, after);
+    const outcome = await this.#sendRelease(after);
+    // `softened` means that an earlier attempt probably released the lock. It does not prove that
+    // the lock was held until then.
+    const error = outcome.softened && !doubted ? undefined : outcome.error;
     // A confirmed release shows that the lock was held until then.
     if (error && (doubted || isOver(error))) this.lose(error);
     if (this.#lost) throw this.#lost;
+    if (error) warn(`the release of the lock ${JSON.stringify(this.key)} is not confirmed: ${error.message}`);
     return error === undefined;
+  }
+
+  #sendRelease(delay = 0): Promise<ReleaseOutcome> {
+    const { key, uuid } = this;
+    const { prefix, releases, onEvent } = this.#owner;
+    // A value that the server rejects would leave the lock held.
+    const after = delay > 0 ? Math.min(Math.ceil(delay), AFTER_MAX) : undefined;
+    return releases.send({
+      path: '/lock/release',
+      body: { key: prefix + key, uuid, after },
+      until: this.expiresBy(),
+      session: this.#session,
+      isForeground: !this.#terms.ours,
+      onEnd: (error) => onEvent?.({ type: 'release', key, error }),
+    });
   }
 
   #finish(): void {
     this.stop();
     this.#unfollow?.();
-    this.#terms.over(this);
-  }
-}
-
-// eslint-disable-next-line @typescript-eslint/no-unsafe-declaration-merging -- defined right below
-export interface Grant extends AsyncDisposable {
-  /** Calls {@link Grant.release} at the end of `await using`. Missing if the runtime does not support it. */
-  [Symbol.asyncDispose]: () => Promise<void>;
-}
-
-// Without the symbol, a method in the class would have the name "undefined".
-if ((Symbol as { asyncDispose?: symbol }).asyncDispose) {
-  Object.defineProperty(Grant.prototype, Symbol.asyncDispose, {
-    async value(this: Grant) {
-      await this.release();
-    },
-  });
-}
-
-/**
- * Releases a lock or cancels a wait, within 2 s. Never rejects: resolves to the error, if any.
- * `doubted` is true if the lease may already have expired.
- */
-export async function releaseQuietly(
-  transport: Transport,
-  key: string,
-  uuid: string,
-  doubted = false,
-  after?: number,
-  affinity?: Affinity,
-): Promise<EvermindError | undefined> {
-  try {
-    const reply = await transport.call({
-      method: 'POST',
-      path: '/lock/release',
-      // A value that the server rejects would leave the lock held.
-      body: { key, uuid, after: after && after > 0 ? Math.min(Math.ceil(after), AFTER_MAX) : undefined },
-      hedge: RELEASE_HEDGE,
-      timeout: RELEASE_MAX,
-      affinity,
-    });
-    // `softened` means that an earlier attempt probably released the lock. It does not prove that
-    // the lock was held until then.
-    return reply.softened && !doubted ? undefined : reply.error;
-  } catch (error) {
-    return EvermindError.is(error) ? error : unanswered();
+    this.#owner.forget(this);
   }
 }
 

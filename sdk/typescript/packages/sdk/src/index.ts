@@ -1,6 +1,5 @@
 export type { Routine } from './client/hold.js';
-export type { EvermindOptions, Trouble } from './client/options.js';
-export type { SessionLock } from './client/session-lock.js';
+export type { EvermindOptions, TelemetryEvent, Trouble } from './client/options.js';
 export type {
   AcquireFailure,
   AcquireOptions,
@@ -56,7 +55,9 @@ export {
 } from './errors.js';
 export { Evermind } from './evermind.js';
 export type { HeldLock } from './grant.js';
+export type { Lock, SessionLock } from './handle.js';
 export type { Fetch, FetchInit } from './http/exchange.js';
+export type { ConnectionOptions } from './http/options.js';
 export { createApiKey, deleteApiKey, type ApiKeyOptions, type ApiKeyTerms } from './keys.js';
-export type { Lock } from './lock.js';
+export { openTelemetry, type OpenTelemetryApi } from './open-telemetry.js';
 export type { Session } from './session.js';

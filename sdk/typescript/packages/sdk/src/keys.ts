@@ -1,17 +1,13 @@
-import { defaultEndpoints } from './client/environment.js';
 import type { ApiKeyResponse, CallOptions } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
-import { type Fetch, wasNeverSent } from './http/exchange.js';
+import { wasNeverSent } from './http/exchange.js';
+import type { ConnectionOptions } from './http/options.js';
 import { Transport } from './http/transport.js';
 
 /** Connection options of {@link createApiKey} and {@link deleteApiKey}. */
-export interface ApiKeyOptions extends CallOptions {
+export interface ApiKeyOptions extends CallOptions, ConnectionOptions {
   /** The licence key (`evl_…`), issued by the cluster's operator. */
   readonly licenceKey: string;
-  /** One or several nodes, as `http://host:port`. Default: `EVERMIND_BASE_URL`, or else `evermind dev`. */
-  readonly endpoint?: string | readonly string[] | undefined;
-  /** Sends the requests. Default: `node:http` in Node, elsewhere the global `fetch`. */
-  readonly fetch?: Fetch | undefined;
 }
 
 /**
@@ -41,15 +37,14 @@ export interface ApiKeyTerms {
  */
 export async function createApiKey({
   licenceKey,
-  endpoint,
-  fetch,
   signal,
   name,
   expires,
   prefix,
   permissions,
+  ...options
 }: ApiKeyOptions & ApiKeyTerms): Promise<ApiKeyResponse> {
-  const transport = new Transport({ endpoint: endpoint ?? defaultEndpoints(), fetch });
+  const transport = new Transport(options);
   // JSON omits undefined fields.
   const body = { licenceKey, name, expires, prefix, permissions };
   const call = { method: 'POST', path: '/api-key', body, once: true, signal } as const;
@@ -71,8 +66,8 @@ function unknown(cause: EvermindError): OutcomeUnknownError {
 
 /** Deletes an API key of the licence. Throws `api_key_not_found` if the licence has no such key. */
 export async function deleteApiKey(options: ApiKeyOptions & { readonly apiKey: string }): Promise<void> {
-  const { licenceKey, apiKey, endpoint, fetch, signal } = options;
-  const transport = new Transport({ endpoint: endpoint ?? defaultEndpoints(), fetch });
+  const { licenceKey, apiKey, signal } = options;
+  const transport = new Transport(options);
   const reply = await transport.call({
     method: 'DELETE',
     path: '/api-key',

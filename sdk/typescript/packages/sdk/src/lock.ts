@@ -1,23 +1,18 @@
 import { type Moment, deadline, left, monotonic } from './clock.js';
 import type { AcquireResponse, ExtendResponse } from './contract.js';
-import type { EvermindError } from './errors.js';
-import { Grant, type Terms, isOver, releaseQuietly } from './grant.js';
+import { Grant, type GrantOwner, type Terms, isOver } from './grant.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
-import type { Transport } from './http/transport.js';
+import { renewalHedge } from './http/timing.js';
 import { later } from './timers.js';
 
-/**
- * Bounds of the hedge delay of an extension, in ms. After 10% of the lease without a response, the
- * request is also sent to another node.
- */
-const EXTEND_HEDGE_MIN = 250;
-const EXTEND_HEDGE_MAX = 1_000;
 /** The maximum remaining lease to extend to, in ms: 1 min below the server's limit of 24 h. */
 const FILL_MAX = 86_340_000;
 /** Delay after an extension that failed for a reason other than the network, in ms. */
 const EXTEND_AGAIN = 500;
-/** The maximum timer delay in ms. Timers pause during system suspend, but leases keep running. */
-export const TICK = 200;
+/** The minimum interval between two extensions, in ms. */
+const EXTEND_INTERVAL_MIN = 200;
+/** Renewals are due at multiples of this many ms, or of 1 % of the lease, so that they share batches. */
+const GRID_MAX = 50;
 /**
  * Time in ms for the cluster to confirm that a lock is held, if its deadline has passed on the wall
  * clock but not on the monotonic clock (after a clock change or a system suspend).
@@ -26,9 +21,9 @@ export const DOUBT_MAX = 1_000;
 /** Hedge delay of the request that confirms a lock, in ms: short enough to try three nodes. */
 const DOUBT_HEDGE = 250;
 
-/** A lock whose lease is extended until it is released. Created by {@link Evermind.lock}. */
-export class Lock extends Grant {
-  readonly #transport: Transport;
+/** A lock whose lease is extended until it is released. */
+export class LeasedGrant extends Grant {
+  readonly #owner: GrantOwner;
   /** The lease in ms. */
   readonly #lease: number;
   /** Cancels the extensions in progress. Created by the first, because an abort is expensive. */
@@ -45,10 +40,10 @@ export class Lock extends Grant {
   #stopTicking: (() => void) | undefined;
 
   /** @internal */
-  constructor(transport: Transport, reply: Reply, terms: Terms) {
-    super(reply, terms);
+  constructor(owner: GrantOwner, reply: Reply, terms: Terms) {
+    super(owner, reply, terms);
     const { config, waited, expiresIn } = reply.body as AcquireResponse;
-    this.#transport = transport;
+    this.#owner = owner;
     this.#lease = config.lease ?? expiresIn;
     this.#renew(reply, waited, expiresIn);
   }
@@ -64,13 +59,20 @@ export class Lock extends Grant {
   };
 
   /**
-   * Starts extending the lease. If a third has already passed, waits for the first extension.
+   * Starts extending the lease. If a third has already passed, waits for the first extension, but
+   * not beyond the monotonic time `limit`.
    *
    * @internal
    */
-  async begin(): Promise<void> {
+  async begin(limit: number): Promise<void> {
+    this.#owner.clockWatch.add(this.#tick);
     this.#tick();
-    if (this.#extending) await this.#extending;
+    if (this.#extending) {
+      await new Promise<void>((resolve) => {
+        const stopTimer = later(limit - monotonic(), resolve);
+        void this.#extending?.then(stopTimer).then(resolve);
+      });
+    }
     if (this.remaining() <= 0) throw this.lose(this.#trouble);
   }
 
@@ -82,12 +84,14 @@ export class Lock extends Grant {
   /** @internal */
   protected stop(): void {
     this.#stopTicking?.();
+    this.#owner.clockWatch.delete(this.#tick);
     this.#over?.abort();
   }
 
   /** @internal */
-  protected sendRelease(doubted: boolean, after?: number): Promise<EvermindError | undefined> {
-    return releaseQuietly(this.#transport, this.key, this.uuid, doubted, after);
+  protected expiresBy(): number {
+    // An extension without a response may have filled the lease.
+    return Math.max(this.#received + this.#left, monotonic() + this.#lease);
   }
 
   #renew({ sent, received }: Reply, waited: number, expiresIn: number): void {
@@ -96,7 +100,9 @@ export class Lock extends Grant {
     this.#received = received.monotonic;
   }
 
+  /** Acts on the current time, and sets the timer for the next renewal or the deadline. */
   readonly #tick = (): void => {
+    this.#stopTicking?.();
     this.check();
     if (this.hasEnded()) return;
     const remaining = this.remaining();
@@ -104,16 +110,22 @@ export class Lock extends Grant {
     else if (this.#doubted === undefined) {
       this.#doubted = monotonic();
       // An extension by 1 ms confirms that the lock is held.
-      void this.#sendExtend(1, DOUBT_HEDGE);
+      void this.#sendExtend(1, DOUBT_HEDGE).then(this.#tick);
     } else if (monotonic() - this.#doubted >= DOUBT_MAX) {
       this.lose(this.#trouble);
       return;
     }
     // Extend when two thirds of the lease remain, which leaves time for two more attempts.
-    const until = Math.max(remaining - (this.#lease * 2) / 3, this.#extendAgainAt - monotonic());
-    if (until <= 0) this.#extending ??= this.#extend();
-    const pause = Math.min(TICK, remaining > 0 ? remaining : TICK, until > 0 ? until : TICK);
-    this.#stopTicking = later(Math.max(1, pause), this.#tick);
+    const now = monotonic();
+    const dueAt = Math.max(now + remaining - (this.#lease * 2) / 3, this.#extendAgainAt);
+    if (dueAt <= now) this.#extending ??= this.#extend();
+    const grid = Math.min(GRID_MAX, this.#lease / 100);
+    const renewAt = this.#extending ? Infinity : Math.ceil(dueAt / grid) * grid;
+    const lostAt = this.#doubted === undefined ? now + remaining : this.#doubted + DOUBT_MAX;
+    this.#stopTicking = later(
+      Math.max(1, Math.min(renewAt, lostAt, this.#deadline.monotonic) - now),
+      this.#tick,
+    );
   };
 
   /** Returns true if the monotonic clock, which cannot be set, has passed the deadline. */
@@ -126,23 +138,23 @@ export class Lock extends Grant {
     // from the arrival of the response underestimates that time, which is safe.
     const unused = Math.max(0, this.#left - (monotonic() - this.#received));
     const extendBy = Math.max(1, Math.floor(Math.min(this.#lease, FILL_MAX) - unused));
-    // A node that hangs must leave time for the other two.
-    await this.#sendExtend(
-      extendBy,
-      Math.max(EXTEND_HEDGE_MIN, Math.min(this.#lease / 10, EXTEND_HEDGE_MAX)),
-    );
+    // A lease that the cluster does not fill is due again at once.
+    this.#extendAgainAt = monotonic() + Math.min(EXTEND_INTERVAL_MIN, this.#lease / 3);
+    await this.#sendExtend(extendBy, renewalHedge(this.#lease));
     this.#extending = undefined;
+    this.#tick();
   }
 
   /** Extends the lease. Never rejects. */
   async #sendExtend(extendBy: number, hedge: number): Promise<void> {
-    const { key, uuid } = this;
+    const { prefix, transport } = this.#owner;
     const { signal } = (this.#over ??= new AbortController());
     try {
-      const reply = await this.#transport.call({
+      const reply = await transport.call({
         method: 'POST',
         path: '/lock/extend',
-        body: { key, uuid, extendBy },
+        body: { key: prefix + this.key, uuid: this.uuid, extendBy },
+        timeout: Infinity,
         hedge,
         signal,
         onTrouble: (error) => {

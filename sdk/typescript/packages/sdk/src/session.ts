@@ -1,6 +1,7 @@
 import type { Core } from './client/core.js';
+import { warn } from './client/environment.js';
 import { type Keeper, type Routine, take, withLock } from './client/hold.js';
-import { type SessionGrant, SessionLock, maxHoldEnd } from './client/session-lock.js';
+import { type SessionGrant, SessionBoundGrant, maxHoldEnd } from './client/session-lock.js';
 import { type Moment, deadline, left, moment, monotonic } from './clock.js';
 import type {
   AcquireResponse,
@@ -10,16 +11,18 @@ import type {
   SessionLockTerms,
   SessionResponse,
 } from './contract.js';
+import { disposeWith } from './disposable.js';
 import { EvermindError, LockLostError } from './errors.js';
+import { Lock, type SessionLock } from './handle.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
-import { DOUBT_MAX, TICK } from './lock.js';
+import { renewalHedge } from './http/timing.js';
+import { DOUBT_MAX } from './lock.js';
 import { later } from './timers.js';
 
 /** Delay after a failed keep-alive, in ms. */
 const AGAIN = 500;
-/** The timeout of a close, and its hedge delay, which is short enough to reach three nodes. In ms. */
-const CLOSE_MAX = 2_000;
-const CLOSE_HEDGE = 400;
+/** The minimum interval between two keep-alives, in ms. */
+const INTERVAL_MIN = 200;
 
 /**
  * A session, which keeps many locks alive together: `await session.lock('key')`. The client sends
@@ -35,8 +38,10 @@ export class Session implements Reliance {
    * at least 10 minutes. A forced release aborts the signal of the lock, not of the session.
    */
   forceReleased: readonly ForceReleasedLock[] = [];
+  /** Calls {@link Session.close} at the end of `await using`. Missing if the runtime does not support it. */
+  declare [Symbol.asyncDispose]: () => Promise<void>;
   readonly #core: Core;
-  readonly #locks = new Set<SessionLock>();
+  readonly #locks = new Set<SessionBoundGrant>();
   /** All reported forced releases, by fencing token. */
   readonly #forced = new Map<number, ForceReleasedLock>();
   /** The number of forced releases that keep-alives have counted, but not listed. */
@@ -47,7 +52,10 @@ export class Session implements Reliance {
   #deadline!: Moment;
   /** The monotonic time at which the wall clock was first seen to be past the deadline. */
   #doubted: number | undefined;
-  #keeping = false;
+  /** The earliest monotonic time of the next keep-alive. Infinity while one is in progress. */
+  #keepAfter = -Infinity;
+  /** The last error of a keep-alive since one has succeeded. */
+  #trouble: unknown;
   #stopTicking: (() => void) | undefined;
 
   /** @internal */
@@ -58,6 +66,7 @@ export class Session implements Reliance {
     this.#ttl = expiresIn;
     this.#core = core;
     core.sessions.set(id, this);
+    core.clockWatch.add(this.#tick);
     this.#renew(reply);
     this.#tick();
   }
@@ -77,7 +86,7 @@ export class Session implements Reliance {
    * @throws the errors of {@link Evermind.acquire}; {@link LockLostError} if the session has ended.
    */
   async lock(key: Keys, options?: SessionLockTerms): Promise<SessionLock> {
-    return take(this.#core, this.#keeper(), key, options);
+    return new Lock(await take(this.#core, this.#keeper(), key, options));
   }
 
   /**
@@ -95,8 +104,8 @@ export class Session implements Reliance {
 
   /**
    * Closes the session and releases all its locks, even if their routines still run. Never rejects,
-   * and a second call has no effect. Resolves to true if a node confirmed the close within 2 s;
-   * otherwise the locks expire after the `ttl`.
+   * and a second call has no effect. Resolves to true if a node confirmed the close within the
+   * client's `timeout`; otherwise the close is repeated in the background until the `ttl` has passed.
    */
   close(): Promise<boolean> {
     return (this.#closed ??= this.#close());
@@ -127,29 +136,22 @@ export class Session implements Reliance {
     };
   }
 
-  #keeper(): Keeper<SessionLock> {
+  #keeper(): Keeper {
     this.#core.transport.throwIfEnded(this.signal);
     const granted = this.track();
     return {
       session: this.id,
-      create: (core, reply, terms) => new SessionLock(core, reply, terms, granted(reply, terms.ours)),
+      create: (core, reply, terms) => new SessionBoundGrant(core, reply, terms, granted(reply, terms.ours)),
     };
   }
 
   async #close(): Promise<boolean> {
     this.stop();
-    try {
-      const { error } = await this.#core.transport.call({
-        method: 'POST',
-        path: '/v1/sessions/close',
-        body: { session: this.id },
-        hedge: CLOSE_HEDGE,
-        timeout: CLOSE_MAX,
-      });
-      return !error || error.code === 'session_not_found';
-    } catch {
-      return false;
-    }
+    const close = { path: '/v1/sessions/close', body: { session: this.id }, until: monotonic() + this.#ttl };
+    const { error } = await this.#core.releases.send(close);
+    if (!error || error.code === 'session_not_found') return true;
+    warn(`the close of a session is not confirmed: ${error.message}`);
+    return false;
   }
 
   #renew({ sent, body }: Reply): void {
@@ -157,56 +159,66 @@ export class Session implements Reliance {
     this.#deadline = deadline(sent, 0, expiresIn);
     this.forceReleased = forceReleased;
     this.#doubted = undefined;
+    this.#trouble = undefined;
     const known = this.#forced.size + this.#unlisted;
     for (const release of forceReleased) this.#forced.set(release.fencingToken, release);
     this.#unlisted = Math.max(this.#unlisted, forceReleaseCount - this.#forced.size);
     if (this.#forced.size + this.#unlisted > known) for (const lock of this.#locks) lock.check();
   }
 
+  /** Acts on the current time, and sets the timer for the next keep-alive or the deadline. */
   readonly #tick = (): void => {
+    this.#stopTicking?.();
     if (this.signal.aborted) return;
+    const now = monotonic();
     const remaining = this.remaining();
-    if (remaining <= 0) this.#doubted ??= monotonic();
-    if (this.#deadline.monotonic <= monotonic() || monotonic() - (this.#doubted ?? Infinity) >= DOUBT_MAX) {
+    if (remaining <= 0) this.#doubted ??= now;
+    const lostAt = Math.min(this.#deadline.monotonic, (this.#doubted ?? Infinity) + DOUBT_MAX);
+    if (lostAt <= now) {
       this.#lose('it was not kept alive in time');
       return;
     }
     // Send a keep-alive when two thirds of the ttl remain, which leaves time for retries.
-    if (remaining < (this.#ttl * 2) / 3 && !this.#keeping) void this.#keep();
-    this.#stopTicking = later(remaining > 0 ? Math.min(remaining, TICK) : TICK, this.#tick);
+    const dueAt = Math.max(now + remaining - (this.#ttl * 2) / 3, this.#keepAfter);
+    if (dueAt <= now) void this.#keep().then(this.#tick);
+    const upcoming = [lostAt, dueAt, now + remaining].filter((time) => time > now);
+    this.#stopTicking = later(Math.min(...upcoming) - now, this.#tick);
   };
 
   /** Sends a keep-alive. Never rejects. */
   async #keep(): Promise<void> {
-    this.#keeping = true;
+    this.#keepAfter = Infinity;
     try {
       const reply = await this.#core.transport.call({
         method: 'POST',
         path: '/v1/sessions/keepalive',
         body: { session: this.id },
-        // A node that hangs must leave time for the others.
-        hedge: Math.min(this.#ttl / 10, 1_000),
+        hedge: renewalHedge(this.#ttl),
+        timeout: Infinity,
         signal: this.signal,
+        onTrouble: (error) => {
+          this.#trouble = error;
+        },
       });
       if (reply.error) throw reply.error;
       if (!hasNumbers(reply, 'expiresIn')) throw notUnderstood();
       if ((reply.body as SessionResponse).preferOtherNode) this.#core.transport.moveOn();
       this.#renew(reply);
-      this.#keeping = false;
+      this.#keepAfter = reply.sent.monotonic + INTERVAL_MIN;
     } catch (error) {
+      this.#trouble = error;
+      this.#keepAfter = monotonic() + AGAIN;
       if (EvermindError.is(error) && error.code === 'session_not_found') this.#lose(error.message);
-      later(AGAIN, () => {
-        this.#keeping = false;
-      });
     }
   }
 
   #lose(why: string): void {
-    if (!this.signal.aborted) this.#core.report({ type: 'lost', error: this.#finish(why) });
+    if (!this.signal.aborted) this.#core.report({ type: 'lost', error: this.#finish(why, this.#trouble) });
   }
 
-  #finish(why: string): LockLostError {
-    const error = new LockLostError(`the session has ended: ${why}`, { code: 'lock_lost' });
+  #finish(why: string, cause?: unknown): LockLostError {
+    const error = new LockLostError(`the session has ended: ${why}`, { code: 'lock_lost', cause });
+    this.#core.clockWatch.delete(this.#tick);
     this.#stopTicking?.();
     this.#core.sessions.delete(this.id);
     this.#end.abort(error);
@@ -214,6 +226,8 @@ export class Session implements Reliance {
     return error;
   }
 }
+
+disposeWith(Session, (session) => session.close());
 
 function forced(message: string): LockLostError {
   return new LockLostError(message, { code: 'force_released' });

@@ -1,3 +1,6 @@
+/** The longest delay that `setTimeout` supports, in ms. */
+export const TIMER_MAX = 2 ** 31 - 1;
+
 /** The result of `setTimeout` in Node, where a timer need not keep the process alive. */
 interface Timer {
   unref?: () => void;
@@ -5,8 +8,20 @@ interface Timer {
 
 /** Runs `task` after `ms`, without keeping the process alive. Returns a function that cancels it. */
 export function later(ms: number, task: () => void): () => void {
-  const timer = setTimeout(task, ms);
+  const timer = setTimeout(task, Math.max(0, Math.min(Math.ceil(ms), TIMER_MAX)));
   (timer as unknown as Timer).unref?.();
+  return () => {
+    clearTimeout(timer);
+  };
+}
+
+/** Like {@link later}, but keeps the process alive, and `ms` may have any length or be Infinity. */
+export function timeLimit(ms: number, task: () => void): () => void {
+  let timer: ReturnType<typeof setTimeout>;
+  const start = (rest: number) => {
+    timer = rest > TIMER_MAX ? setTimeout(start, TIMER_MAX, rest - TIMER_MAX) : setTimeout(task, rest);
+  };
+  start(Math.max(0, Math.ceil(ms)));
   return () => {
     clearTimeout(timer);
   };

@@ -1,20 +1,17 @@
-/** Unused random digits. Generating them for each call would take 10 % of its CPU time. */
-let pool = '';
+import { randomHex } from './runtime.js';
 
-/** 128 random bits, as 32 hexadecimal digits. */
-export function randomHex(): string {
-  if (!pool) {
-    for (const word of crypto.getRandomValues(new Uint16Array(512)))
-      pool += word.toString(16).padStart(4, '0');
-  }
-  const hex = pool.slice(0, 32);
-  pool = pool.slice(32);
-  return hex;
-}
+/** The time is formatted in two halves, because `toString(16)` is slow beyond 31 bits. */
+const HALF = 2 ** 24;
 
 /** A new UUIDv7 (RFC 9562): 48 bits of time in ms, 72 of randomness. */
 export function uuid(): string {
-  const time = Date.now().toString(16).padStart(12, '0');
+  const now = Date.now();
+  const time = hex(now / HALF) + hex(now % HALF);
+  const random = randomHex();
   // 7 is the version, and 8 the variant.
-  return (time + randomHex()).replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-7$3-8$4-$5');
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${random.slice(0, 3)}-8${random.slice(3, 6)}-${random.slice(6, 18)}`;
+}
+
+function hex(half: number): string {
+  return (half | 0).toString(16).padStart(6, '0');
 }

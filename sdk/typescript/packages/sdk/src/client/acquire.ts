@@ -1,10 +1,10 @@
 import { invalid, sendable } from '../checked.js';
+import { monotonic } from '../clock.js';
 import type { AcquireOptions, CallOptions } from '../contract.js';
-import { type EvermindError, errorOf } from '../errors.js';
-import { releaseQuietly } from '../grant.js';
+import { LockNotAcquiredError, errorOf, isDecision, isUnsure } from '../errors.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
 import type { Affinity } from '../http/operations.js';
-import { later } from '../timers.js';
+import { withoutPrefix } from '../prefix.js';
 import type { Core } from './core.js';
 
 /** The longest time in ms that the server lets an acquire wait for a lock. */
@@ -13,8 +13,9 @@ const MULTI_KEY_WINDOW_MAX = 60_000;
 /** The server's default retry count and delay (ms), used to compute an acquire's maximum wait. */
 const RETRY_ATTEMPTS = 10;
 const RETRY_DELAY = 500;
-/** Delay before an unconfirmed release of a session's lock is repeated, in ms. */
-const RELEASE_AGAIN = 500;
+/** The server's default lease, and its longest lease or session `ttl`, in ms. */
+const LEASE = 10_000;
+const LEASE_MAX = 86_400_000;
 
 /** The keys of a request body. */
 interface Keyed {
@@ -26,6 +27,11 @@ type Fields = Omit<AcquireOptions, 'signal' | 'wait' | 'key' | 'keys'>;
 
 /** The body of an acquire. It is a copy of the caller's options, which may be changed. */
 export type AcquireBody = Keyed & { -readonly [K in keyof Fields]: Fields[K] };
+
+/** Returns the key of a request, or the first of its keys. */
+export function firstKey({ key, keys }: Keyed): string {
+  return key ?? keys?.[0] ?? '';
+}
 
 /** Adds the client's prefix to the keys of `body`, removes duplicates, and sends one key as `key`. */
 export function qualify<T extends Keyed>({ prefix }: Core, body: T): T {
@@ -49,6 +55,7 @@ export async function acquire(
   wait: AcquireOptions['wait'],
   signal: CallOptions['signal'],
   ours: boolean,
+  successorAfter?: number,
 ): Promise<Reply> {
   core.transport.throwIfEnded(signal);
   const { retryAttempts, retryDelay, retryJitter } = sendable(body);
@@ -58,16 +65,15 @@ export async function acquire(
   ) {
     throw invalid('wait must be a number of ms, without the retry options');
   }
+  if (wait === 0) body.retryAttempts = body.retryDelay = 0;
   // The locks of a session inherit its owner.
   if (body.owner === undefined && body.session == null) body.owner = core.owner;
-  // The API treats null as missing. The server rejects numbers that are out of range.
-  const step = (retryDelay ?? RETRY_DELAY) + (retryJitter ?? 0);
-  const window = wait ?? (Math.min((retryAttempts ?? RETRY_ATTEMPTS) * step, WINDOW_MAX) || 0);
+  const window = wait ?? windowOf(body);
   const windowMax = wait == null ? undefined : body.keys ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX;
   const session = body.session == null ? undefined : core.sessions.get(body.session);
   // With the acquire's client id, the release settles the acquire. A delayed copy of the acquire can
   // then not be granted after the release.
-  const affinity: Affinity = {};
+  const affinity: Affinity = { wasSent: false, isInDoubt: false };
   // The client cannot tell if the caller's uuid held the lock before, and so cannot release it after an
   // abort. The server can, if the connection closes.
   const alone = !ours && signal != null;
@@ -75,7 +81,9 @@ export async function acquire(
   let release: (() => void) | undefined;
   // A batch stays open for its other calls, so the server does not notice that a grant has no caller.
   const onLate = () => release?.();
-  core.busy += 1;
+  const start = monotonic();
+  let failure: unknown;
+  core.tasks.add();
   try {
     const reply = await core.transport.call({
       method: 'POST',
@@ -83,67 +91,67 @@ export async function acquire(
       body,
       window,
       windowMax,
+      successorAfter,
       affinity,
       alone,
       onLate,
       signal,
     });
     if (!reply.error && !isGrant(reply)) throw notUnderstood();
-    unsure = isUnsure(reply.error);
-    return named(reply, body);
+    unsure = reply.error && affinity.isInDoubt ? !isDecision(reply.error) : isUnsure(reply.error);
+    const result = named(core, reply, body);
+    failure = result.error;
+    return result;
+  } catch (error) {
+    failure = error;
+    throw error;
   } finally {
-    core.busy -= 1;
-    if (ours && unsure) {
-      // One key is enough to release a multi-key grant.
-      const key = body.key ?? body.keys?.[0] ?? '';
+    // One key is enough to release a multi-key grant.
+    const key = firstKey(body);
+    if (ours && unsure && affinity.wasSent) {
       // The end of another client's session is not known here.
-      const lasts = body.session == null ? undefined : (session?.signal ?? { aborted: false });
-      release = () => void abandon(core, key, body.uuid ?? '', lasts, undefined, affinity);
+      const lease = body.session == null ? Math.min(body.lease ?? LEASE, LEASE_MAX) : LEASE_MAX;
+      const cleanUp = {
+        path: '/lock/release',
+        body: { key, uuid: body.uuid },
+        session: session?.signal,
+        affinity,
+      };
+      release = () =>
+        void core.releases.send({ ...cleanUp, until: session ? Infinity : monotonic() + lease });
       release();
     }
+    core.tasks.done();
+    core.onEvent?.({
+      type: 'acquire',
+      key: withoutPrefix(key, core.prefix),
+      waited: monotonic() - start,
+      outcome: outcomeOf(failure, signal),
+      error: failure,
+    });
   }
 }
 
-/**
- * Releases a grant or cancels a wait that no caller uses. Never rejects. The lock of a session has
- * no lease to expire, so its release is repeated until it is confirmed, `session` is aborted, or the
- * client is closed.
- */
-export async function abandon(
-  core: Core,
-  key: string,
-  uuid: string,
-  session: Pick<AbortSignal, 'aborted'> | undefined,
-  after?: number,
-  affinity?: Affinity,
-): Promise<void> {
-  core.busy += 1;
-  const error = await releaseQuietly(core.transport, key, uuid, false, after, affinity);
-  core.busy -= 1;
-  if (!session || !isUnsure(error)) return;
-  later(RELEASE_AGAIN, () => {
-    if (!session.aborted && !core.transport.isClosing)
-      void abandon(core, key, uuid, session, after, affinity);
-  });
+/** Returns the longest wait in ms that the retry options of an acquire allow. */
+export function windowOf({ retryAttempts, retryDelay, retryJitter }: AcquireBody): number {
+  // The API treats null as missing. The server rejects numbers that are out of range.
+  const step = (retryDelay ?? RETRY_DELAY) + (retryJitter ?? 0);
+  return Math.max(0, Math.min((retryAttempts ?? RETRY_ATTEMPTS) * step, WINDOW_MAX) || 0);
 }
 
-/**
- * Returns true if the request may have taken effect despite the error. A proxy may have replaced
- * the response, and 421, 429 and 503 do not rule out that an earlier attempt succeeded.
- */
-export function isUnsure(error: EvermindError | undefined): boolean {
-  // Only an error of the API has an object as its body.
-  const status = typeof error?.body === 'object' ? (error.status ?? 0) : 0;
-  return error !== undefined && (status < 400 || status >= 500 || [408, 421, 429].includes(status));
+function outcomeOf(failure: unknown, signal: CallOptions['signal']) {
+  if (failure === undefined) return 'granted';
+  if (signal?.aborted) return 'cancelled';
+  return LockNotAcquiredError.is(failure) ? 'held' : 'failed';
 }
 
 /** Adds the lock and its holder to the message of a refusal that concerns the lock. */
-export function named(reply: Reply, { key, keys }: Keyed): Reply {
+export function named({ prefix }: Core, reply: Reply, { key, keys }: Keyed): Reply {
   const { error } = reply;
-  if (typeof error?.body !== 'object' || ![404, 409, 423].includes(error.status ?? 0)) return reply;
+  if (typeof error?.body !== 'object' || !isDecision(error)) return reply;
   const { holder, delay } = error.body;
-  key = holder?.key ?? key;
-  let about = `lock ${JSON.stringify(key ?? keys)}`;
+  key = holder?.key ?? (key && withoutPrefix(key, prefix));
+  let about = `lock ${JSON.stringify(key ?? keys?.map((each) => withoutPrefix(each, prefix)))}`;
   if (delay !== undefined) about += `, in its lock delay for ${delay} ms`;
   else if (holder) {
     const owner = holder.owner === undefined ? 'an unnamed client' : JSON.stringify(holder.owner);

@@ -1,15 +1,19 @@
-import { monotonic } from '../clock.js';
-import type { AcquireResponse, CallOptions, Reliance } from '../contract.js';
-import { EvermindError, InvalidRequestError, type LockLostError } from '../errors.js';
-import type { Grant, HeldLock } from '../grant.js';
+import type { CallOptions, Reliance } from '../contract.js';
+import { EvermindError, InvalidRequestError } from '../errors.js';
+import type { Grant, GrantOwner, HeldLock } from '../grant.js';
+import type { Call } from '../http/call.js';
 import type { Reply } from '../http/exchange.js';
-import { type Call, Transport } from '../http/transport.js';
-import { defaultEndpoints, defaultOwner, variable } from './environment.js';
-import type { EvermindOptions, Trouble } from './options.js';
+import { Transport } from '../http/transport.js';
+import { readFile } from '../runtime.js';
+import { type Setting, fileSetting, fixedSetting } from '../setting.js';
+import { WaitGroup } from '../wait-group.js';
+import { ClockWatch } from './clock-watch.js';
+import { defaultOwner, variable, warn } from './environment.js';
+import type { EvermindOptions, TelemetryEvent, Trouble } from './options.js';
+import { Releases } from './releases.js';
 
-/** The time in ms for which closing waits for routines and releases, and its polling interval. */
+/** The longest time in ms for which closing waits for routines. */
 const DRAIN_MAX = 2_000;
-const DRAIN_STEP = 10;
 /** The mean delay in ms before a candidate or watcher repeats a call that has failed. */
 const REPEAT_AFTER = 1_000;
 
@@ -28,14 +32,13 @@ export interface ManagedSession {
 /** The client's record of a lock that is neither released nor lost. */
 export interface Holding {
   readonly lock: Grant;
-  readonly config: AcquireResponse['config'];
   /** The lock's entry in {@link Core.adopted}, if any. */
   readonly adopted: string | undefined;
   hasRoutine: boolean;
 }
 
 /** The state that all calls of one client share. */
-export class Core {
+export class Core implements GrantOwner {
   readonly transport: Transport;
   readonly prefix: string;
   readonly owner: string | undefined;
@@ -44,49 +47,46 @@ export class Core {
   readonly adopted = new Set<string>();
   /** The open sessions, by id. */
   readonly sessions = new Map<string, ManagedSession>();
-  /** The number of running acquires, routines and background releases. Closing waits for them. */
-  busy = 0;
-  readonly #onTrouble: EvermindOptions['onTrouble'];
+  /** The running acquires and routines. Closing waits for them. */
+  readonly tasks = new WaitGroup();
+  readonly releases: Releases;
+  readonly clockWatch = new ClockWatch();
+  readonly onEvent: ((event: TelemetryEvent) => void) | undefined;
+  readonly #onTrouble: ((trouble: Trouble) => void) | undefined;
 
   /** @throws TypeError for invalid options. */
   constructor(options: EvermindOptions) {
-    const apiKey = options.apiKey ?? variable('EVERMIND_API_KEY');
-    if (typeof apiKey !== 'string' || !/^[!-~]+$/.test(apiKey)) {
-      throw new TypeError(
-        'apiKey is missing, or has characters that are not allowed in an HTTP header: set the option or EVERMIND_API_KEY',
-      );
-    }
-    this.transport = new Transport({
-      endpoint: options.endpoint ?? defaultEndpoints(),
-      headers: { Authorization: `Bearer ${apiKey}` },
-      fetch: options.fetch,
+    this.prefix = options.prefix ?? '';
+    this.transport = new Transport(options, {
+      apiKey: apiKeyOf(options),
+      prefix: this.prefix,
       region: options.region,
+      traceparent: options.traceparent,
       onRetry: (retry) => {
         this.report({ type: 'retry', ...retry });
       },
     });
-    this.prefix = options.prefix ?? '';
+    this.releases = new Releases(this.transport, (signal) => {
+      for (const session of this.sessions.values()) if (session.signal === signal) session.stop();
+    });
     this.owner = options.owner === undefined ? defaultOwner() : (options.owner ?? undefined);
-    this.#onTrouble = options.onTrouble;
+    this.onEvent = options.onEvent && isolated(options.onEvent);
+    this.#onTrouble = options.onTrouble && isolated(options.onTrouble);
   }
 
   /** Forgets a lock that was released or lost. A second call has no effect. */
-  readonly over = (lock: HeldLock): void => {
+  forget(lock: HeldLock): void {
     const adopted = this.holdings.get(lock)?.adopted;
     if (adopted !== undefined) this.adopted.delete(adopted);
     this.holdings.delete(lock);
-  };
+  }
 
-  readonly onLost = (error: LockLostError, { key }: HeldLock): void => {
-    this.report({ type: 'lost', error, key });
-  };
-
-  /** Calls the `onTrouble` hook outside the client's own code, and ignores its errors. */
+  /** Reports a retry or a loss to the hooks, and logs a loss. */
   report(trouble: Trouble): void {
-    if (!this.#onTrouble || this.transport.isClosing) return;
-    Promise.resolve(trouble)
-      .then(this.#onTrouble)
-      .catch(() => undefined);
+    if (this.transport.isClosing) return;
+    if (trouble.type === 'lost') warn(trouble.error.message);
+    this.onEvent?.(trouble);
+    this.#onTrouble?.(trouble);
   }
 
   /** Sends a GET request. */
@@ -120,16 +120,39 @@ export class Core {
   readonly drain = async (reason: EvermindError): Promise<void> => {
     const [holdings, sessions] = [[...this.holdings.values()], [...this.sessions.values()]];
     for (const session of sessions) session.stop();
-    const releases = holdings.map(async ({ lock, hasRoutine }) => {
+    for (const { lock, hasRoutine } of holdings) {
       lock.lose(reason);
       // A routine may still use the resource. It releases its lock when it returns.
-      if (!hasRoutine) await lock.release().catch(() => undefined);
-    });
-    const end = monotonic() + DRAIN_MAX;
-    while (this.busy > 0 && monotonic() < end)
-      await new Promise((resolve) => setTimeout(resolve, DRAIN_STEP));
-    await Promise.all([...releases, ...(this.busy > 0 ? [] : sessions.map((session) => session.close()))]);
+      if (!hasRoutine) lock.release().catch(() => undefined);
+    }
+    if (await this.tasks.idle(Math.min(DRAIN_MAX, this.transport.timeout))) {
+      for (const session of sessions) void session.close();
+    }
   };
+}
+
+/** Wraps a hook, so that it runs outside the client's own code and its errors are ignored. */
+function isolated<T>(hook: (event: T) => unknown): (event: T) => void {
+  return (event) => {
+    Promise.resolve(event)
+      .then(hook)
+      .catch(() => undefined);
+  };
+}
+
+function apiKeyOf({ apiKey, apiKeyFile }: EvermindOptions): Setting<string> {
+  const key = apiKey ?? (apiKeyFile ? undefined : variable('EVERMIND_API_KEY'));
+  const file = apiKeyFile ?? variable('EVERMIND_API_KEY_FILE');
+  return key === undefined && file
+    ? fileSetting(file, readFile, checkApiKey)
+    : fixedSetting(checkApiKey(key));
+}
+
+function checkApiKey(apiKey: unknown): string {
+  if (typeof apiKey === 'string' && /^[!-~]+$/.test(apiKey)) return apiKey;
+  throw new TypeError(
+    'apiKey is missing, or has characters that are not allowed in an HTTP header: set the option, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE',
+  );
 }
 
 /** Returns the response body, or throws its error unless `softFail` applies. */

@@ -2,6 +2,7 @@
 interface Process {
   readonly pid?: number;
   readonly env?: Record<string, string | undefined>;
+  readonly emitWarning?: (message: string, type: string) => void;
   readonly getBuiltinModule?: (name: string) => unknown;
 }
 
@@ -26,9 +27,14 @@ export function variable(name: string): string | undefined {
   }
 }
 
-/** Returns the comma-separated URLs in `EVERMIND_BASE_URL`, or undefined if it is not set. */
-export function defaultEndpoints(): string[] | undefined {
-  return variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
+/** Logs a process warning of the type `EvermindWarning`, or else to the console. */
+export function warn(message: string): void {
+  try {
+    if (host.process?.emitWarning) host.process.emitWarning(message, 'EvermindWarning');
+    else console.warn(`evermind: ${message}`);
+  } catch {
+    // Some edge runtimes have functions that only throw. A warning must not fail a call.
+  }
 }
 
 /** Returns `user@host:pid`, or undefined if the host is unknown or the server would reject it. */

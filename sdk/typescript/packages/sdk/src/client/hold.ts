@@ -1,12 +1,12 @@
 import { invalid, text } from '../checked.js';
-import type { AcquireResponse, Keys, LockOptions, LockTerms } from '../contract.js';
+import { monotonic } from '../clock.js';
+import type { Keys, LockOptions, LockTerms } from '../contract.js';
 import type { Grant, HeldLock, Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
 import { uuid } from '../uuid.js';
-import { type AcquireBody, acquire, qualify } from './acquire.js';
+import { type AcquireBody, acquire, qualify, windowOf } from './acquire.js';
 import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
-import { refuseReentry, under } from './nested.js';
 
 /** The server allows 128 characters, of which the unique suffix takes 37. */
 const OWN_UUID_MAX = 91;
@@ -15,21 +15,23 @@ const OWN_UUID_MAX = 91;
 export type Routine<T> = (lock: HeldLock) => Promise<T> | T;
 
 /** The source of a lock's lifetime: its own lease, or a session. */
-export interface Keeper<L> {
+export interface Keeper {
   /** The id of the session, if any. */
   readonly session?: string;
-  create(core: Core, reply: Reply, terms: Terms): L;
+  /** The longest time in ms after which a waiting request gets a successor. */
+  readonly successorAfter?: number;
+  create(core: Core, reply: Reply, terms: Terms): Grant;
 }
 
 /**
  * Acquires a lock that `keeper` keeps alive. `target` is the keys, or the options with the keys.
  */
-export async function take<L extends Grant>(
+export async function take(
   core: Core,
-  keeper: Keeper<L>,
+  keeper: Keeper,
   target: Keys | LockOptions,
   options: LockTerms | undefined,
-): Promise<L> {
+): Promise<Grant> {
   const isKeys = typeof target === 'string' || Array.isArray(target);
   const { signal, wait, adopt, ...fields } = (isKeys ? options : (target as LockTerms)) ?? {};
   const body: AcquireBody = fields;
@@ -41,24 +43,24 @@ export async function take<L extends Grant>(
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
-  refuseReentry(core, qualify(core, body));
+  qualify(core, body);
   const ours = adopt !== true || body.uuid == null;
   if (ours) body.uuid = unique(body.uuid);
   const adopted = ours ? undefined : reserve(core, body);
+  const start = monotonic();
   let reply: Reply;
   try {
-    reply = await acquire(core, body, wait, signal, ours);
+    reply = await acquire(core, body, wait, signal, ours, keeper.successorAfter);
     if (reply.error) throw reply.error;
   } catch (error) {
     if (adopted !== undefined) core.adopted.delete(adopted);
     throw error;
   }
-  const lock = keeper.create(core, reply, { ours, signal, over: core.over, onLost: core.onLost });
-  const { config } = reply.body as AcquireResponse;
-  core.holdings.set(lock, { lock, config, adopted, hasRoutine: false });
+  const lock = keeper.create(core, reply, { ours, signal });
+  core.holdings.set(lock, { lock, adopted, hasRoutine: false });
   try {
     core.transport.throwIfEnded(signal);
-    await lock.begin();
+    await lock.begin(start + (wait ?? windowOf(body)) + core.transport.timeout);
     core.transport.throwIfEnded(signal);
   } catch (error) {
     await lock.release().catch(() => undefined);
@@ -70,7 +72,7 @@ export async function take<L extends Grant>(
 /** Implements all forms of `withLock`. */
 export async function withLock<T>(
   core: Core,
-  keeper: Keeper<Grant>,
+  keeper: Keeper,
   target: Keys | LockOptions,
   second: LockTerms | Routine<T> | undefined,
   third: Routine<T> | undefined,
@@ -90,13 +92,8 @@ export function checkRoutine<T>(routine: Routine<T> | undefined): Routine<T> {
 export async function hold<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> {
   // The routine may only wait for its signal, and the timers of a lock do not keep a process alive.
   keepRunning();
-  core.busy += 1;
   try {
-    const holding = core.holdings.get(lock);
-    // The lock was lost just now.
-    if (!holding) throw lock.signal.reason;
-    holding.hasRoutine = true;
-    const result = await under(core, holding, routine);
+    const result = await run(core, lock, routine);
     await lock.release();
     return result;
   } catch (error) {
@@ -104,8 +101,23 @@ export async function hold<T>(core: Core, lock: Grant, routine: Routine<T>): Pro
     await lock.release().catch(() => undefined);
     throw error;
   } finally {
-    core.busy -= 1;
     allowExit();
+  }
+}
+
+/** Runs the routine, and starts the release before a closing client stops waiting for it. */
+async function run<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> {
+  lock.check();
+  const holding = core.holdings.get(lock);
+  // The lock was lost just now.
+  if (!holding) throw lock.signal.reason;
+  holding.hasRoutine = true;
+  core.tasks.add();
+  try {
+    return await routine(lock);
+  } finally {
+    lock.release().catch(() => undefined);
+    core.tasks.done();
   }
 }
 

@@ -1,23 +1,22 @@
 import type { EvermindError, LockLostError } from '../errors.js';
-import type { Fetch } from '../http/exchange.js';
+import type { ConnectionOptions } from '../http/options.js';
 
 /** Options of the {@link Evermind} constructor. */
-export interface EvermindOptions {
+export interface EvermindOptions extends ConnectionOptions {
   /** An API key, as `evermind keys create` prints it. Default: the variable `EVERMIND_API_KEY`. */
   readonly apiKey?: string | undefined;
   /**
-   * One or several nodes of the cluster, as `http://host:port`. The client starts with a random
-   * node, and uses the next when it does not respond. Default: the comma-separated URLs in the
-   * variable `EVERMIND_BASE_URL`, or else the cluster of `evermind dev` on this machine.
+   * A file with the API key, which is read again when it changes. Ignored if `apiKey` is set. Default:
+   * the variable `EVERMIND_API_KEY_FILE`, unless `EVERMIND_API_KEY` is set.
    */
-  readonly endpoint?: string | readonly string[] | undefined;
+  readonly apiKeyFile?: string | undefined;
   /**
    * The preferred region (the nodes' `--region`). The client prefers its nodes, and among them the
    * fastest. It probes every endpoint in the background on its first call, and then at most once a
    * minute while in use.
    */
   readonly region?: string | undefined;
-  /** A prefix that is prepended to every lock key, for example `billing:`. */
+  /** A prefix such as `billing:`, which is added to the keys of calls and removed from results. */
   readonly prefix?: string | undefined;
   /**
    * The label that other clients see on locks and sessions without their own `owner`: 1 to 128
@@ -26,9 +25,35 @@ export interface EvermindOptions {
   readonly owner?: string | null | undefined;
   /** Called for each retry and each lost lock or session, for logs and metrics. Its errors are ignored. */
   readonly onTrouble?: ((trouble: Trouble) => unknown) | undefined;
-  /** A `fetch` function that sends all requests. */
-  readonly fetch?: Fetch | undefined;
+  /**
+   * Called for each acquire, release, retry and loss, for metrics and traces. For an acquire it runs in
+   * the caller's async context. Its errors are ignored. See also {@link openTelemetry}.
+   */
+  readonly onEvent?: ((event: TelemetryEvent) => unknown) | undefined;
+  /** Returns the W3C `traceparent` for the requests of a call. Errors and invalid values are ignored. */
+  readonly traceparent?: (() => string | undefined) | undefined;
 }
+
+/** An event for {@link EvermindOptions.onEvent}. Of several keys, `key` is the first. */
+export type TelemetryEvent =
+  | Trouble
+  | {
+      /** An acquire has ended, with or without a grant. */
+      readonly type: 'acquire';
+      readonly key: string;
+      /** The duration of the call, in ms. */
+      readonly waited: number;
+      readonly outcome: 'granted' | 'held' | 'cancelled' | 'failed';
+      /** The error of the call. Undefined after a grant. */
+      readonly error: unknown;
+    }
+  | {
+      /** A release was confirmed, refused or given up. */
+      readonly type: 'release';
+      readonly key: string;
+      /** Undefined if the release was confirmed. */
+      readonly error: unknown;
+    };
 
 /** A retry or a loss, as reported to {@link EvermindOptions.onTrouble}. */
 export type Trouble =
@@ -47,6 +72,6 @@ export type Trouble =
       /** A lock or a session is lost. Closing a session or the client is not reported. */
       readonly type: 'lost';
       readonly error: LockLostError;
-      /** The key of the lost lock, with the client's prefix. Missing for a session. */
+      /** The key of the lost lock, without the client's prefix. Missing for a session. */
       readonly key?: string;
     };

@@ -26,7 +26,7 @@ import type {
 import { LockNotFoundError } from '../errors.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
 import { uuid } from '../uuid.js';
-import { type AcquireBody, acquire, named, qualify } from './acquire.js';
+import { type AcquireBody, acquire, firstKey, named, qualify } from './acquire.js';
 import { type Core, bodyOf } from './core.js';
 
 /** Selects the overloads without `softFail`, in which every failure rejects the call. */
@@ -48,7 +48,7 @@ export class Requests {
    * automatically; for that, use {@link Evermind.lock}.
    *
    * After an abort or a failure, the client cancels the wait or releases a late grant in the
-   * background: for up to 2 s, or with a `session` until that is confirmed. It does not do this for
+   * background: until that is confirmed, or the lease or session has ended. It does not do this for
    * a caller-supplied `uuid`, because that uuid may have held the lock before.
    *
    * @throws {@link LockNotAcquiredError} if the lock is still held after the wait; another {@link
@@ -81,7 +81,8 @@ export class Requests {
 
   /**
    * Releases a lock, or cancels the wait of `uuid`. With `after`, the lock stays closed to all
-   * clients for that many ms, but not beyond its lease; the call does not wait for that.
+   * clients for that many ms, but not beyond its lease; the call does not wait for that. After a
+   * failure the release is not repeated in the background, because the caller may use `uuid` again.
    *
    * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if another uuid
    * holds it. With `softFail`, these failures are returned instead.
@@ -89,7 +90,12 @@ export class Requests {
   release(options: ReleaseOptions & Hard): Promise<ReleaseResponse>;
   release(options: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure>;
   async release({ signal, ...body }: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure> {
-    const reply = await this.#operate('/lock/release', body, signal);
+    const key = firstKey(body);
+    const reply = await this.#operate('/lock/release', body, signal).catch((error: unknown) => {
+      this.#core.onEvent?.({ type: 'release', key, error });
+      throw error;
+    });
+    this.#core.onEvent?.({ type: 'release', key, error: reply.error });
     return bodyOf(reply) as ReleaseResponse;
   }
 
@@ -165,7 +171,7 @@ export class Requests {
 
   async #operate(path: string, body: AcquireBody, signal: CallOptions['signal']): Promise<Reply> {
     qualify(this.#core, sendable(body));
-    return named(await this.#core.transport.call({ method: 'POST', path, body, signal }), body);
+    return named(this.#core, await this.#core.transport.call({ method: 'POST', path, body, signal }), body);
   }
 
   async #read<T>(path: string, query: Record<string, string>, signal: CallOptions['signal']): Promise<T> {

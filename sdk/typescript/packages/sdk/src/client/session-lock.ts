@@ -1,11 +1,8 @@
 import { type Moment, deadline, left } from '../clock.js';
 import type { AcquireResponse, Reliance } from '../contract.js';
-import type { EvermindError } from '../errors.js';
-import { Grant, type Terms, releaseQuietly } from '../grant.js';
+import { Grant, type Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
-import { TICK } from '../lock.js';
 import { later } from '../timers.js';
-import { abandon, isUnsure } from './acquire.js';
 import type { Core } from './core.js';
 
 /** The state of a grant in a session. */
@@ -34,26 +31,20 @@ export function maxHoldEnd({ sent, body }: Reply, notBefore: Moment | undefined)
   return counted && counted.monotonic > confirmed.monotonic ? counted : confirmed;
 }
 
-/**
- * A lock that lasts until it is released or its session ends. Created by {@link Session.lock}.
- *
- * Its `signal` is aborted with a {@link LockLostError} when the session ends, when `maxHold` is
- * reached, or when a keep-alive reports a forced release, up to a third of the session's `ttl` after
- * that release. Aborting the caller's own signal also aborts it, but does not release the lock.
- */
-export class SessionLock extends Grant {
+/** A lock that lasts until it is released, its session ends, or its `maxHold` has passed. */
+export class SessionBoundGrant extends Grant {
   readonly #core: Core;
-  readonly #ours: boolean;
   readonly #grant: SessionGrant;
   #stopTicking: (() => void) | undefined;
+  readonly #tick = this.check.bind(this);
 
   /** @internal */
   constructor(core: Core, reply: Reply, terms: Terms, grant: SessionGrant) {
-    super(reply, terms, grant.session);
+    super(core, reply, terms, grant.session);
     this.#core = core;
-    this.#ours = terms.ours;
     this.#grant = grant;
     grant.locks.add(this);
+    if (grant.end) core.clockWatch.add(this.#tick);
   }
 
   /** Returns the time in ms for which the lock is guaranteed to be held; 0 once it is lost or released. */
@@ -75,24 +66,18 @@ export class SessionLock extends Grant {
     const cause = ended();
     this.#stopTicking?.();
     if (cause) this.lose(cause);
-    else if (end) {
-      this.#stopTicking = later(Math.min(left(end), TICK), () => {
-        this.check();
-      });
-    }
+    else if (end) this.#stopTicking = later(left(end), this.#tick);
   }
 
   /** @internal */
   protected stop(): void {
     this.#stopTicking?.();
+    this.#core.clockWatch.delete(this.#tick);
     this.#grant.locks.delete(this);
   }
 
   /** @internal */
-  protected async sendRelease(doubted: boolean, after?: number): Promise<EvermindError | undefined> {
-    const { key, uuid } = this;
-    const error = await releaseQuietly(this.#core.transport, key, uuid, doubted, after);
-    if (this.#ours && isUnsure(error)) void abandon(this.#core, key, uuid, this.#grant.session, after);
-    return error;
+  protected expiresBy(): number {
+    return Infinity;
   }
 }

@@ -1,5 +1,6 @@
 import type { EvermindError } from '../errors.js';
-import type { Affinity } from './operations.js';
+import type { LaneName } from './endpoint.js';
+import { type Affinity, type Counter, Operation } from './operations.js';
 
 /** An API request with its timeouts and retry options. */
 export interface Call {
@@ -7,21 +8,20 @@ export interface Call {
   /** The URL path. Retries of `/lock/*` and `/v1/sessions` are deduplicated by sequence number. */
   readonly path: string;
   readonly body?: object;
-  /** The maximum wait for the lock or for an event, in ms. */
+  /** The maximum wait for the lock, in ms. */
   readonly window?: number;
   /**
    * The longest wait in ms that the server allows. If set, the transport adds the retry fields for
    * `window` to the body, and renews a longer wait.
    */
   readonly windowMax?: number | undefined;
-  /** The response timeout in ms, in addition to the wait for the lock. Default: 12,000. */
-  readonly grace?: number;
-  /** The time without a response after which the next node gets the same request, in ms. */
+  /** The longest time in ms after which a waiting request gets a successor. */
+  readonly successorAfter?: number | undefined;
+  /** Marks a long poll, whose request is repeated after this many ms without a response. */
+  readonly pollTimeout?: number;
+  /** The hedge delay of a renewal, in ms. */
   readonly hedge?: number;
-  /**
-   * The time in ms after which the whole call fails with `unreachable`. Default: no limit. Only calls
-   * with a timeout, which release locks and close sessions, run while the client is closing.
-   */
+  /** Replaces the client's `timeout`, in ms. May be Infinity. */
   readonly timeout?: number;
   /** True to never repeat a request that may have taken effect. */
   readonly once?: boolean;
@@ -45,4 +45,19 @@ export interface Retry {
   readonly path: string;
   /** The delay before the next attempt, in ms. */
   readonly delay: number;
+}
+
+/** Returns the lane in which a call starts. */
+export function laneOf({ path, pollTimeout, alone, window }: Call): LaneName {
+  if (path === '/lock/extend' || path === '/v1/sessions/keepalive') return 'renewals';
+  if (path === '/lock/release' || path === '/v1/sessions/close') return 'releases';
+  return (pollTimeout ?? (alone && window)) ? 'waits' : 'calls';
+}
+
+/** Numbers a call with one of `counters`, if the cluster deduplicates it. */
+export function operationFor(call: Call, counters: Set<Counter>): Operation | undefined {
+  const { path, method, window = 0, windowMax = Infinity, affinity } = call;
+  if (path.startsWith('/lock/')) return new Operation(counters, window > windowMax ? 2 : 1, affinity);
+  // This request has no uuid. Under an old id, two clones of a process would get the same session.
+  return path === '/v1/sessions' && method === 'POST' ? new Operation(new Set(), 1) : undefined;
 }

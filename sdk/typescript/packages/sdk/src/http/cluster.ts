@@ -4,13 +4,13 @@ import type { Sender } from './exchange.js';
  * Makes every request name the first cluster that did not reject the credentials, or its latest
  * successor, so that other clusters refuse it. See "Cluster identity" in `docs/reference/clients.md`.
  */
-export function inOneCluster({ send, defer }: Sender): Sender {
+export function inOneCluster(sender: Sender): Sender {
   let known: string | undefined;
   return {
-    defer,
+    ...sender,
     send: (request, done) => {
       if (known) request.headers['Evermind-Cluster'] = known;
-      return send(request, (response, cause) => {
+      return sender.send(request, (response, cause) => {
         const [id, token] = response?.header('evermind-cluster')?.split('/') ?? [];
         const status = response?.status;
         if (id && id !== known) {

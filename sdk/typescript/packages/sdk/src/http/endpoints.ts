@@ -1,61 +1,100 @@
+import { monotonic } from '../clock.js';
+import { Endpoint } from './endpoint.js';
+import type { Sender } from './exchange.js';
+
 /** The nodes of `evermind dev`. */
 const DEFAULT = ['http://127.0.0.1:7601', 'http://127.0.0.1:7602', 'http://127.0.0.1:7603'];
+/** The most addresses of one name. */
+const ADDRESSES_MAX = 16;
+/** The minimum interval in ms between two look-ups of a name. */
+const LOOK_UP_EVERY = 1_000;
 
-/**
- * The endpoints of a cluster in round-robin order. An endpoint is identified by an increasing
- * counter, whose value modulo the number of endpoints is the index. Higher values are more recent.
- */
+/** The endpoints of a cluster, in order of preference. */
 export class Endpoints {
-  /** The URLs of all endpoints, without trailing slashes. */
-  urls: readonly string[];
-  #current: number;
+  /** Best first. Slow endpoints come last, the least recently marked first. Never empty. */
+  all: readonly Endpoint[];
+  readonly #resolve: Sender['resolve'];
+  readonly #onChange: () => void;
+  /** The earliest monotonic time of the next look-up, for each URL with a host name. */
+  #lookUps: Map<string, number> | undefined;
 
   /** Takes one or more addresses as `http://host:port`, optionally with a proxy's path prefix. */
-  constructor(endpoint: string | readonly string[] = DEFAULT) {
-    this.urls = (typeof endpoint === 'string' ? [endpoint] : endpoint).map(base);
-    if (this.count === 0) throw new TypeError('no endpoint given');
-    // Random, so that clients with the same list do not all use its first node.
-    this.#current = Math.floor(Math.random() * this.count);
+  constructor(urls: string | readonly string[] = DEFAULT, resolve: Sender['resolve'], onChange: () => void) {
+    this.all = rotate((typeof urls === 'string' ? [urls] : urls).map((url) => new Endpoint(base(url))));
+    if (this.all.length === 0) throw new TypeError('no endpoint given');
+    this.#resolve = resolve;
+    this.#onChange = onChange;
   }
 
-  /** The endpoint for the next call. */
-  get current(): number {
-    return this.#current;
+  /** Starts to look up all host names, unless that was done before. */
+  resolveOnce(): void {
+    if (this.#lookUps || !this.#resolve) return;
+    const named = this.all.filter(({ url }) => !/^(\[.*\]|[\d.]+)$/.test(new URL(url).hostname));
+    this.#lookUps = new Map(named.map(({ url }) => [url, -Infinity]));
+    for (const endpoint of named) {
+      endpoint.isResolving = true;
+      void this.#lookUp(endpoint.url);
+    }
   }
 
-  get count(): number {
-    return this.urls.length;
+  /** Records a late or failed request. */
+  markSlow(endpoint: Endpoint): void {
+    endpoint.isSlow = true;
+    this.#move(endpoint, this.all.length - 1);
+    void this.#lookUp(endpoint.url);
   }
 
-  /** Returns the URL of an endpoint, without a trailing slash. */
-  url(endpoint: number): string {
-    return this.urls[endpoint % this.count] ?? '';
+  /** Records a response. Even a late one ranks the node above the other slow nodes, which may hang. */
+  markResponsive(endpoint: Endpoint, isTimely: boolean): void {
+    if (!endpoint.isSlow) return;
+    const firstSlow = this.all.findIndex(({ isSlow }) => isSlow);
+    endpoint.isSlow = !isTimely;
+    this.#move(endpoint, firstSlow);
   }
 
-  /** Sorts the endpoints by latency, given in the order of {@link urls}, and selects the first. */
-  sort(distances: readonly number[]): void {
-    const order = distances.map((distance, at) => ({ distance, base: this.urls[at] ?? '' }));
-    // The difference of two infinite distances is NaN, which `sort` treats as 0.
-    order.sort((a, b) => a.distance - b.distance);
-    this.urls = order.map(({ base }) => base);
-    // A new round: calls in progress do not change the choice.
-    this.#current += this.count - (this.#current % this.count);
+  /** Makes later calls use this endpoint. */
+  prefer(endpoint: Endpoint): void {
+    endpoint.isSlow = false;
+    this.#move(endpoint, 0);
   }
 
-  /** Makes later calls use this endpoint, unless another call has already failed over to a later one. */
-  stay(endpoint: number): void {
-    this.#current = Math.max(this.#current, endpoint);
+  #move(endpoint: Endpoint, index: number): void {
+    // A look-up may have removed the endpoint.
+    if (this.all[index] === endpoint || !this.all.includes(endpoint)) return;
+    const order = this.all.filter((other) => other !== endpoint);
+    order.splice(index, 0, endpoint);
+    this.all = order;
+    this.#onChange();
   }
 
-  /** Moves later calls past the failed `endpoint`, unless they have already moved on. */
-  leave(endpoint: number): void {
-    if (this.#current === endpoint) this.#current += 1;
+  async #lookUp(url: string): Promise<void> {
+    if (!this.#resolve || monotonic() < (this.#lookUps?.get(url) ?? Infinity)) return;
+    this.#lookUps?.set(url, Infinity);
+    // After an error the known addresses stay. Without any, a request reports the error.
+    const addresses = await this.#resolve(new URL(url).hostname).catch(() => []);
+    this.#lookUps?.set(url, monotonic() + LOOK_UP_EVERY);
+    for (const endpoint of this.all) if (endpoint.url === url) endpoint.isResolving = false;
+    if (addresses.length > 0) this.#replace(url, [...new Set(addresses)].slice(0, ADDRESSES_MAX));
+    this.#onChange();
   }
 
-  /** Returns the endpoint to try after a call has failed at `endpoint`. */
-  after(endpoint: number): number {
-    return Math.max(endpoint + 1, this.#current);
+  /** Sets the addresses of `url`. An address that stays keeps its endpoint, and so its state. */
+  #replace(url: string, addresses: readonly string[]): void {
+    const known = this.all.filter((endpoint) => endpoint.url === url);
+    const added = addresses
+      .filter((address) => !known.some((endpoint) => endpoint.address === address))
+      .map((address) => new Endpoint(url, address));
+    this.all = this.all
+      .flatMap((endpoint) => (endpoint === known[0] ? [endpoint, ...rotate(added)] : endpoint))
+      .filter((endpoint) => endpoint.url !== url || addresses.includes(endpoint.address ?? ''))
+      .sort((a, b) => Number(a.isSlow) - Number(b.isSlow));
   }
+}
+
+/** Starts at a random endpoint, so that clients with the same list do not all use its first node. */
+function rotate(endpoints: readonly Endpoint[]): Endpoint[] {
+  const first = Math.floor(Math.random() * endpoints.length);
+  return [...endpoints.slice(first), ...endpoints.slice(0, first)];
 }
 
 function base(text: string): string {

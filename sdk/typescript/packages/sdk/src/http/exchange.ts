@@ -1,10 +1,12 @@
-import { type Moment, moment } from '../clock.js';
-import type { Problem } from '../contract.js';
+import manifest from '../../package.json' with { type: 'json' };
+import type { Moment } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import { redact } from './secrets.js';
+import type { Endpoint, LaneName } from './endpoint.js';
 
-/** The status of an acquire that has to wait, and must be repeated as a single request to do so. */
-export const QUEUED = 202;
+export const USER_AGENT = `evermind-typescript/${manifest.version}`;
+
+/** OpenSSL's codes for a certificate from an unknown CA. */
+const UNTRUSTED = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/;
 
 /** The subset of `fetch` that the client uses. */
 export type Fetch = (url: string, init: FetchInit) => Promise<Response>;
@@ -37,17 +39,12 @@ export interface Reply {
 
 /** A request to one endpoint. */
 export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'body'> {
-  /** The endpoint's URL, without a trailing slash. */
-  readonly base: string;
+  readonly endpoint: Endpoint;
+  /** Requests of different lanes share no connection. */
+  readonly lane: LaneName;
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
-  /** True to avoid a batch. Only an acquire is then certain to be a single request. */
-  readonly alone?: boolean | undefined;
-  /** Called before a single request is sent. If it returns false, the response is {@link QUEUED}. */
-  readonly claimSlot?: (() => boolean) | undefined;
-  /** Called if the request succeeds in its batch after it was cancelled. */
-  readonly onLate?: (() => void) | undefined;
 }
 
 /** A complete response, before its body is parsed. */
@@ -57,8 +54,8 @@ export interface HttpResponse {
   /** The parsed body of an operation in a batch, which replaces `text`. */
   readonly json?: Record<string, unknown> | undefined;
   /** Returns the value of a header, whose name is in lower case. */
-  readonly header: (name: string) => string | null | undefined;
-  /** The origin to which the request was redirected, if any. */
+  header(name: string): string | null | undefined;
+  /** The origin of the response, if the sender has followed a redirect. */
   readonly redirect?: string | undefined;
 }
 
@@ -72,7 +69,15 @@ export type Send = (request: HttpRequest, done: Done) => () => void;
 export interface Sender {
   readonly send: Send;
   /** Runs `task` at the end of this turn of the event loop, without a timer. */
-  readonly defer: (task: () => void) => unknown;
+  readonly defer?: (task: () => void) => unknown;
+  /** Returns the IP addresses of a host. Missing if the sender cannot connect to a given address. */
+  readonly resolve?: ((name: string) => Promise<string[]>) | undefined;
+}
+
+/** The CA certificates that a sender trusts: as PEM, or else in a file, or else the runtime's. */
+export interface Trust {
+  readonly ca: string | undefined;
+  readonly caFile: string | undefined;
 }
 
 /** The outcome of one attempt. */
@@ -81,6 +86,8 @@ export interface Outcome {
   readonly reply?: Reply;
   /** The error in the response, or the reason why there is none. */
   readonly error: EvermindError | undefined;
+  /** True if a retry may succeed. */
+  readonly temporary: boolean;
   /** The connection broke or was refused. */
   readonly broken: boolean;
 }
@@ -96,19 +103,20 @@ export function unreachable(url: string, cause: unknown): EvermindError {
   const {
     message,
     code,
-    rawPacket,
     cause: inner,
   } = (cause ?? {}) as {
     message?: string;
     code?: string;
-    rawPacket?: unknown;
     cause?: { message?: string; code?: string; data?: unknown };
   };
   // If several addresses failed, there is a code but no message.
   const why = [inner?.message, inner?.code, message, code].find(Boolean) ?? String(cause);
-  // The errors of Node's HTTP parsers include the response, which may have a secret.
-  if (rawPacket ?? inner?.data) cause = why;
-  return errorOf(`no node answered: ${new URL(url).origin}: ${why}`, { code: 'unreachable', cause });
+  // The parse errors of Node's `fetch` include the response, which may have a secret.
+  if (inner?.data) cause = why;
+  const hint = UNTRUSTED.test(inner?.code ?? code ?? '')
+    ? '; hint: set EVERMIND_CA_FILE, or NODE_EXTRA_CA_CERTS if the client uses fetch'
+    : '';
+  return errorOf(`no node answered: ${new URL(url).origin}: ${why}${hint}`, { code: 'unreachable', cause });
 }
 
 /** Returns true if all the named fields of the response are finite numbers. */
@@ -117,70 +125,18 @@ export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
   return names.every((name) => Number.isFinite(numbers[name]));
 }
 
-/** Returns true if an acquire has to wait. See {@link QUEUED}. */
-export function isQueued({ body }: Reply): boolean {
-  return (body as { queued?: unknown } | undefined)?.queued === true;
-}
-
 /** Creates the error for a successful response that lacks the expected fields. */
 export function notUnderstood(): EvermindError {
   return errorOf('the response is not from an Evermind node', { code: 'not_understood' });
 }
 
-/** Returns true if the connection was refused. Only some runtimes report this. */
-export function wasNeverSent(error: EvermindError | undefined): boolean {
-  const cause = error?.cause as { code?: unknown; cause?: { code?: unknown } } | undefined;
-  return (cause?.cause ?? cause)?.code === 'ECONNREFUSED';
-}
-
-/**
- * Returns true if a retry may succeed: after the API's 429, 503 and 504 (also with `softFail`), and
- * after any error from a proxy that cannot reach its node.
- */
-export function isTemporary({ reply, error }: Outcome): boolean {
-  const status = error?.status ?? 0;
-  if (reply?.foreign && error?.code !== 'redirected')
-    return status >= 500 || status === 429 || status === 408;
-  // 410: another node may still have the events. 421: it may belong to the client's cluster.
-  return [410, 421, 429, 503, 504].includes(status);
-}
-
-/** Parses the response to a request that was sent at `sent`. */
-export function read(request: HttpRequest, response: HttpResponse, sent: Moment): Reply {
-  const { text, redirect } = response;
-  const success = response.status >= 200 && response.status < 300;
-  const received = moment();
-  const body = response.json ?? parse(text);
-  const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
-  const ok = success && !problem;
-  const understood = body !== undefined || response.status === 204;
-  if (ok && understood) return { body, error: undefined, foreign: false, softened: false, sent, received };
-  const status = problem?.status ?? response.status;
-  const seconds = Number(response.header('retry-after') ?? NaN);
-  let message = problem?.message ?? `HTTP ${status} without an Evermind error`;
-  // Without a code the response is from another server, for example a proxy.
-  let code = problem?.code ?? (ok ? 'not_understood' : `http_${status}`);
-  if (code === 'wrong_cluster')
-    message += '; hint: check the endpoints, or restart the client if its cluster was replaced';
-  if (redirect) {
-    // A redirect turns a POST into a GET, and another origin must not receive the API key.
-    message = `${new URL(request.base).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;
-    code = 'redirected';
-  }
-  const details = {
-    code,
-    status,
-    requestId: problem?.requestId,
-    retryAfter: seconds >= 0 ? seconds * 1000 : undefined,
-    body: problem ?? text,
-  };
-  // A proxy or another server may repeat the request in its response.
-  const key =
-    request.headers['Authorization']?.slice('Bearer '.length) ??
-    (parse(request.body ?? '')?.['apiKey'] as string | undefined) ??
-    '';
-  const error = errorOf(redact(message, key), redact(details, key));
-  return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
+/** Returns true if no connection was established. Only some runtimes report this. */
+export function wasNeverSent(error: EvermindError): boolean {
+  const cause = (error.cause as Error | undefined)?.cause ?? error.cause;
+  const { code = '', syscall } = (cause ?? {}) as { code?: string; syscall?: string };
+  return (
+    code === 'ECONNREFUSED' || syscall === 'connect' || syscall === 'getaddrinfo' || UNTRUSTED.test(code)
+  );
 }
 
 /** Parses a JSON object or array, or returns undefined. */

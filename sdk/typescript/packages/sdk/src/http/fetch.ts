@@ -1,4 +1,4 @@
-import type { Fetch, HttpResponse, Send, Sender } from './exchange.js';
+import { type Fetch, type HttpResponse, type Send, type Sender, USER_AGENT } from './exchange.js';
 
 /** Disables the `fetch` cache, unless the runtime rejects that option (workerd before 2024-11). */
 function noStore(): { cache?: 'no-store' } {
@@ -7,12 +7,21 @@ function noStore(): { cache?: 'no-store' } {
 
 /** Sends requests with `fetch`, or else with the global `fetch`. */
 export function overFetch(fetch: Fetch | undefined): Sender {
-  const send: Send = ({ base, path, method, headers, body }, done) => {
+  const send: Send = ({ endpoint, path, method, headers, body }, done) => {
+    // In a browser, these headers would fail the CORS check.
+    if ('isSecureContext' in globalThis) delete headers['traceparent'];
+    else headers['User-Agent'] = USER_AGENT;
     const stop = new AbortController();
     const exchange = async (): Promise<HttpResponse> => {
       // Looked up for each request, because tests and frameworks replace it.
       const call = fetch ?? (globalThis as unknown as { fetch: Fetch }).fetch;
-      const response = await call(base + path, { method, headers, body, ...noStore(), signal: stop.signal });
+      const response = await call(endpoint.url + path, {
+        method,
+        headers,
+        body,
+        ...noStore(),
+        signal: stop.signal,
+      });
       return {
         status: response.status,
         text: await response.text(),
@@ -27,6 +36,6 @@ export function overFetch(fetch: Fetch | undefined): Sender {
       stop.abort();
     };
   };
-  // A microtask, because in edge runtimes a request belongs to the event that has sent it.
-  return { send, defer: (task) => Promise.resolve().then(task) };
+  // No `defer`, because in edge runtimes a request belongs to the event that has sent it.
+  return { send };
 }

@@ -1,5 +1,5 @@
 import { type Moment, left, moment } from '../clock.js';
-import { randomHex } from '../uuid.js';
+import { randomHex } from '../runtime.js';
 
 /**
  * The maximum number of operations in flight per client id. The `Evermind-Operation` header lists
@@ -23,6 +23,16 @@ export class Counter {
 /** Makes consecutive calls use the same client id, unless other calls have filled it in between. */
 export interface Affinity {
   counter?: Counter | undefined;
+  /** True if a request of a finished call may have reached a server. */
+  wasSent: boolean;
+  /** True if such a request may have taken effect, whatever the call's last response was. */
+  isInDoubt: boolean;
+}
+
+/** The values of the headers `Evermind-Client` and `Evermind-Operation`. */
+export interface Numbering {
+  readonly client: string;
+  readonly operation: string;
 }
 
 /** A write with a sequence number, so that it takes effect at most once despite retries. */
@@ -38,7 +48,11 @@ export class Operation {
    * Takes `count` sequence numbers from one of `counters`, and adds a counter if none is available.
    * A wait that is renewed needs two: see {@link Operation.renew}.
    */
-  constructor(counters: Set<Counter>, count: number, affinity: Affinity = {}) {
+  constructor(
+    counters: Set<Counter>,
+    count: number,
+    affinity: Affinity = { wasSent: false, isInDoubt: false },
+  ) {
     this.#counters = counters;
     this.#count = count;
     this.#affinity = affinity;
@@ -80,7 +94,7 @@ export class Operation {
   }
 
   /** Returns the deduplication headers: client id, sequence number, and the finished numbers. */
-  headers(): Record<string, string> {
+  numbering(): Numbering {
     const { id, inFlight, next, known } = this.#counter;
     const [mark] = inFlight;
     // Every number between two operations in flight, or after the last, is finished.
@@ -92,8 +106,8 @@ export class Operation {
     }
     const open = known ? '' : ';open';
     return {
-      'Evermind-Client': id,
-      'Evermind-Operation': `${this.#sequences.at(-1)}/${mark}${settled.replace(',', ';')}${open}`,
+      client: id,
+      operation: `${this.#sequences.at(-1)}/${mark}${settled.replace(',', ';')}${open}`,
     };
   }
 

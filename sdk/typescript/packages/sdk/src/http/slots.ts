@@ -11,7 +11,7 @@ export interface Slot {
   readonly name: string;
   readonly line: Line;
   /** Called when the slot is granted, or when {@link isFirst} becomes true. */
-  readonly wake: () => void;
+  wake?: () => void;
 }
 
 /**
@@ -29,10 +29,10 @@ export class Slots {
   }
 
   /** Takes a slot, or queues for one. Call {@link leave} exactly once in both cases. */
-  claim(name: string, wake: () => void): Slot {
+  claim(name: string): Slot {
     let line = this.#lines.get(name);
     if (!line) this.#lines.set(name, (line = { used: 0, queue: new Set() }));
-    const slot = { granted: false, name, line, wake };
+    const slot = { granted: false, name, line };
     if (line.queue.size === 0 && line.used < this.#free) this.#grant(slot);
     else {
       line.queue.add(slot);
@@ -50,7 +50,7 @@ export class Slots {
       this.#serve();
     } else line.queue.delete(slot);
     const [next] = line.queue;
-    if (next) next.wake();
+    if (next) next.wake?.();
     else {
       this.#waiting.delete(line);
       if (line.used === 0) this.#lines.delete(slot.name);
@@ -67,7 +67,7 @@ export class Slots {
       this.#waiting.delete(line);
       if (line.queue.size > 0) this.#waiting.add(line);
       this.#grant(next);
-      next.wake();
+      next.wake?.();
     }
   }
 

@@ -1,66 +1,92 @@
+// The path of a call: `Transport` starts a `PendingCall`, which queues in a `Lane`. The lane sends it
+// in a `Flight`, alone or in a batch, through a `Sender` to the best of the `Endpoints`.
+import { variable } from '../client/environment.js';
 import { monotonic } from '../clock.js';
 import { type EvermindError, errorOf } from '../errors.js';
-import { onAbort, reasonOf } from '../timers.js';
-import { Batcher } from './batch.js';
-import type { Call, Retry } from './call.js';
+import { overSockets } from '../runtime.js';
+import type { Setting } from '../setting.js';
+import { onAbort, reasonOf, timeLimit } from '../timers.js';
+import { WaitGroup } from '../wait-group.js';
+import { RetryBudget } from './budget.js';
+import { type Call, type Retry, laneOf } from './call.js';
 import { inOneCluster } from './cluster.js';
+import type { LaneName } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
-import { type Fetch, type Reply } from './exchange.js';
-import { JSON_TYPE, type Route, failover } from './failover.js';
+import type { Reply, Sender } from './exchange.js';
 import { overFetch } from './fetch.js';
-import { native } from './native.js';
+import { Lane } from './lane.js';
 import { Nearest } from './nearest.js';
-import { type Counter, Operation } from './operations.js';
-import { Scope } from './scope.js';
-import { runWaiting } from './waiting.js';
+import type { ConnectionOptions } from './options.js';
+import { PendingCall, type Route } from './pending-call.js';
+import type { Slot } from './slots.js';
+import { type Runner, runWaiting } from './waiting.js';
 
-export type { Call, Retry };
-
+/** The default and the maximum of the option `timeout`, in ms. */
+const TIMEOUT = 3_000;
+const TIMEOUT_MAX = 86_400_000;
 /** The minimum interval in ms between two switches from a busy node to the next endpoint. */
 const MOVE_EVERY = 60_000;
+/** W3C Trace Context, section 3.2. */
+const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
 
-/** Options of the {@link Transport} constructor. */
-export interface TransportOptions {
-  readonly endpoint?: string | readonly string[] | undefined;
-  /** The headers of every request. */
-  readonly headers?: Record<string, string>;
-  readonly fetch?: Fetch | undefined;
+/** The settings that a transport gets from its client. */
+export interface ClientSettings {
+  readonly apiKey?: Setting<string>;
+  readonly prefix?: string;
   readonly region?: string | undefined;
+  readonly traceparent?: (() => string | undefined) | undefined;
   /** Called before a failed or overdue attempt is repeated. Must not throw. */
-  readonly onRetry?: ((retry: Retry) => void) | undefined;
+  readonly onRetry?: (retry: Retry) => void;
 }
 
-/** Sends calls to the nodes of one cluster until one of them answers. */
-export class Transport {
-  /** True once {@link close} has been called. */
+/** Sends calls to the nodes of one cluster, by the rules of docs/reference/clients.md. */
+export class Transport implements Runner {
+  readonly timeout: number;
+  readonly tenant: string;
+  /** The releases in progress, for which {@link close} waits. */
+  readonly releases = new WaitGroup();
+  /** True once {@link close} has been called, and once it has finished. */
   isClosing = false;
+  isClosed = false;
   readonly #route: Route;
-  /** Equal for clients whose keys name the same locks. */
-  readonly #tenant: string;
   readonly #needsGlobalFetch: boolean;
   readonly #nearest: Nearest | undefined;
-  readonly #counters = new Set<Counter>();
-  /** The calls in progress. */
-  readonly #scopes = new Set<Scope>();
+  readonly #traceparent: ClientSettings['traceparent'];
+  readonly #calls = new Set<PendingCall>();
+  /** The functions that end the pauses in progress. */
+  readonly #pauses = new Set<() => void>();
   #moved = -Infinity;
-  #closed = false;
 
-  /** @throws TypeError for an endpoint or a `fetch` that cannot be used. */
-  constructor({ endpoint, headers = {}, fetch, region, onRetry }: TransportOptions) {
-    const endpoints = new Endpoints(endpoint);
-    if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
-    const sender = !fetch && native ? native() : overFetch(fetch);
-    const { send } = new Batcher(inOneCluster(sender), { ...headers, ...JSON_TYPE });
-    this.#route = { endpoints, headers, send, onRetry };
-    this.#tenant = JSON.stringify([endpoint, headers]);
-    this.#needsGlobalFetch = !fetch && !native;
-    this.#nearest = region ? new Nearest(region) : undefined;
+  /** @throws TypeError for an invalid option. */
+  constructor(options: ConnectionOptions, settings: ClientSettings = {}) {
+    const { apiKey, prefix = '', region, traceparent, onRetry } = settings;
+    const timeout = options.timeout ?? TIMEOUT;
+    if (typeof timeout !== 'number' || !(timeout >= 1 && timeout <= TIMEOUT_MAX)) {
+      throw new TypeError(`timeout must be a number of ms, from 1 to ${TIMEOUT_MAX}`);
+    }
+    const sender = inOneCluster(senderFor(options));
+    const urls = options.endpoint ?? variable('EVERMIND_BASE_URL')?.match(/[^\s,]+/g) ?? undefined;
+    const endpoints = new Endpoints(urls, sender.resolve, () => {
+      for (const lane of Object.values(this.#route.lanes)) lane.wake();
+    });
+    const budget = new RetryBudget();
+    const lane = (name: LaneName) => new Lane(name, { sender, apiKey, prefix }, endpoints, budget);
+    const lanes = {
+      renewals: lane('renewals'),
+      releases: lane('releases'),
+      calls: lane('calls'),
+      waits: lane('waits'),
+    };
+    this.timeout = timeout;
+    this.tenant = JSON.stringify([urls, apiKey?.get()]);
+    this.#route = { timeout, endpoints, lanes, budget, counters: new Set(), onRetry, onEnd: this.#onEnd };
+    this.#needsGlobalFetch = !options.fetch && !overSockets;
+    this.#nearest = region ? new Nearest(region, endpoints, sender.send) : undefined;
+    this.#traceparent = traceparent;
   }
 
   /**
-   * Sends a call to each endpoint in turn until a node responds. Retries for at most 30 s after
-   * network errors, 429, 503, 504 and proxy errors. After 1 s without a response, the request is
-   * also sent to the next node (hedged), and the first response wins.
+   * Sends a call, with hedges and retries, until a node responds or the time limit is reached.
    *
    * A long wait for a lock is split into several requests with the same operation number. The
    * server treats them as one wait, with an unchanged timeout, cost and queue position. A wait
@@ -69,19 +95,41 @@ export class Transport {
    * @throws the signal's reason after an abort; {@link UnavailableError} if no node responds.
    */
   call(call: Call): Promise<Reply> {
-    return this.#scoped(call, (scope) => {
-      if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
-        throw new TypeError('this runtime has no global fetch: set the option `fetch`');
-      }
-      this.#nearest?.measure(this.#route.endpoints, this.#route.send);
-      const waitsForLock = call.window && call.method === 'POST';
-      return waitsForLock ? runWaiting(call, scope, this.#tenant, this.#run) : this.#run(call, scope);
-    });
+    return call.window ? runWaiting(this, call) : this.start(call);
   }
 
-  /** Resolves after `ms`, or as soon as `signal` is aborted or the client is closing. */
-  pause(ms: number, signal: Call['signal']): Promise<void> {
-    return this.#scoped({ signal }, (scope) => scope.until(ms));
+  /** Starts a call, whose wait slot, if any, the caller manages. May throw before it returns. */
+  start(call: Call, claimSlot?: () => boolean): Promise<Reply> {
+    const lane = laneOf(call);
+    if (call.signal?.aborted) throw reasonOf(call.signal);
+    if (lane === 'releases' ? this.isClosed : this.isClosing) throw closed();
+    if (this.#needsGlobalFetch && typeof globalThis.fetch !== 'function') {
+      throw new TypeError('this runtime has no global fetch: set the option `fetch`');
+    }
+    this.#route.endpoints.resolveOnce();
+    if (!this.isClosing) this.#nearest?.measure();
+    // A renewal has no caller, although its timer inherits the context of the acquire.
+    const pending = new PendingCall(this.#route, call, call.hedge ? undefined : this.#trace(), claimSlot);
+    this.#calls.add(pending);
+    if (lane === 'releases') this.releases.add();
+    return pending.result;
+  }
+
+  /** Resolves after `ms`, or earlier after an abort, a close, or a call of `waker.wake`. */
+  pause(ms: number, signal: Call['signal'], waker?: Pick<Slot, 'wake'>): Promise<void> {
+    return new Promise((resolve) => {
+      this.throwIfEnded(signal);
+      const wake = () => {
+        stopTimer();
+        stopListening?.();
+        this.#pauses.delete(wake);
+        resolve();
+      };
+      const stopTimer = timeLimit(ms, wake);
+      const stopListening = signal && onAbort(signal, wake);
+      this.#pauses.add(wake);
+      if (waker) waker.wake = wake;
+    });
   }
 
   /** Throws if `signal` is aborted or the client is closing. */
@@ -95,54 +143,54 @@ export class Transport {
    * a minute, as the other nodes may be unreachable. Does nothing if a region is set.
    */
   moveOn(): void {
-    if (this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
+    const { endpoints } = this.#route;
+    const [current] = endpoints.all;
+    if (!current || this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
     this.#moved = monotonic();
-    this.#route.endpoints.leave(this.#route.endpoints.current);
+    endpoints.markSlow(current);
   }
 
   /**
-   * Rejects all calls in progress and all later calls with the code `client_closed`. Calls with a
-   * timeout still run until `drain` has finished, which gets the error of the rejected calls.
+   * Rejects all calls in progress and all later calls with the code `client_closed`. Releases still
+   * run for at most `timeout`, including those of `drain`, which gets the error of the rejected calls.
    */
   async close(drain: (reason: EvermindError) => Promise<unknown>): Promise<void> {
     const reason = closed();
+    const end = monotonic() + this.timeout;
     this.isClosing = true;
     this.#nearest?.stop();
-    for (const scope of this.#scopes) if (scope.expires === Infinity) scope.abort(reason);
+    for (const wake of this.#pauses) wake();
+    for (const call of this.#calls) if (call.lane !== 'releases') call.abort(reason);
     await drain(reason);
-    this.#closed = true;
-    for (const scope of this.#scopes) scope.abort(reason);
+    await this.releases.idle(end - monotonic());
+    this.isClosed = true;
+    for (const call of this.#calls) call.abort(reason);
   }
 
-  /** Runs `task` in a scope that is aborted by the signal, by the timeout, and by closing. */
-  async #scoped<T>({ signal, timeout }: Partial<Call>, task: (scope: Scope) => Promise<T>): Promise<T> {
-    if (!timeout || this.#closed) this.throwIfEnded(signal);
-    const scope = new Scope(timeout);
-    this.#scopes.add(scope);
-    const unlisten =
-      signal &&
-      onAbort(signal, () => {
-        scope.abort(reasonOf(signal));
-      });
-    try {
-      return await task(scope);
-    } finally {
-      unlisten?.();
-      this.#scopes.delete(scope);
-    }
-  }
-
-  readonly #run = async (call: Call, scope: Scope, claim?: () => boolean): Promise<Reply> => {
-    const operation = /^\/(lock\/|v1\/sessions$)/.test(call.path)
-      ? new Operation(this.#counters, call.windowMax ? 2 : 1, call.affinity)
-      : undefined;
-    try {
-      return await failover(this.#route, call, operation, scope, claim);
-    } finally {
-      operation?.end();
-      scope.end();
-    }
+  readonly #onEnd = (call: PendingCall): void => {
+    if (this.#calls.delete(call) && call.lane === 'releases') this.releases.done();
   };
+
+  #trace(): string | undefined {
+    try {
+      const value = this.#traceparent?.();
+      return typeof value === 'string' && TRACEPARENT.test(value) ? value : undefined;
+    } catch {
+      return undefined;
+    }
+  }
+}
+
+function senderFor({ fetch, ca, caFile }: ConnectionOptions): Sender {
+  if (fetch != null && typeof fetch !== 'function') throw new TypeError('fetch is not a function');
+  if (!fetch && overSockets) {
+    const pem = ArrayBuffer.isView(ca) ? new TextDecoder().decode(ca) : ca;
+    return overSockets({ ca: pem, caFile: caFile ?? variable('EVERMIND_CA_FILE') });
+  }
+  if (ca ?? caFile) {
+    throw new TypeError('ca and caFile have no effect on fetch; hint: set NODE_EXTRA_CA_CERTS or DENO_CERT');
+  }
+  return overFetch(fetch);
 }
 
 function closed(): EvermindError {

@@ -1,35 +1,44 @@
 import { monotonic } from '../clock.js';
+import { openFilesMax } from '../runtime.js';
 import type { Call } from './call.js';
-import { type Reply, isQueued } from './exchange.js';
-import type { Scope } from './scope.js';
+import type { Reply } from './exchange.js';
+import { isQueued } from './reply.js';
 import { type Slot, Slots, isFirst } from './slots.js';
-
-/** Bun allows only 256 open requests in a process, including extensions and releases. */
-const IS_BUN = 'Bun' in globalThis;
-/** Limits the acquires of this process that wait at a server. Each keeps about two requests open. */
-const waits = new Slots(IS_BUN ? 80 : 1_000);
-/** Limits the non-waiting requests of the acquires that have no slot in {@link waits}. */
-const polls = new Slots(IS_BUN ? 8 : 128);
 
 /** The initial and the maximum interval between polls for a lock, in ms. It doubles each time. */
 const POLL_FIRST = 50;
 const POLL_MAX = 30_000;
 
-/** Sends a call with retries. See `failover`. */
-type Run = (call: Call, scope: Scope, claim?: () => boolean) => Promise<Reply>;
+/** Limits the acquires that wait at a server. All clients share it, as they share the descriptors. */
+let slots: Slots | undefined;
+
+function slotCount(): number {
+  // Bun allows only 256 open requests in a process, including extensions and releases.
+  return 'Bun' in globalThis ? 80 : Math.min(1_000, Math.floor((openFilesMax() ?? 1_024) / 4));
+}
+
+/** The part of the transport that a waiting acquire uses. */
+export interface Runner {
+  readonly timeout: number;
+  /** Equal for clients whose keys name the same locks. */
+  readonly tenant: string;
+  start(call: Call, claimSlot?: () => boolean): Promise<Reply>;
+  pause(ms: number, signal: Call['signal'], waker?: Pick<Slot, 'wake'>): Promise<void>;
+}
 
 /**
- * Runs an acquire that can wait, within the limits on open requests. `tenant` qualifies its keys.
- * A batch never waits, so the call claims a slot only for a single request.
+ * Runs an acquire that can wait, within the limits on open requests. A batch never waits, so the
+ * call claims a slot only for a single request.
  */
-export async function runWaiting(call: Call, scope: Scope, tenant: string, run: Run): Promise<Reply> {
+export async function runWaiting(runner: Runner, call: Call): Promise<Reply> {
   const { key, keys } = (call.body ?? {}) as { key?: unknown; keys?: unknown };
   const end = monotonic() + (call.window ?? 0);
+  const waits = (slots ??= new Slots(slotCount()));
   let slot: Slot | undefined;
-  const claim = () => (slot ??= waits.claim(tenant + String(keys ?? key), scope.wake)).granted;
+  const claim = () => (slot ??= waits.claim(runner.tenant + String(keys ?? key))).granted;
   try {
-    const reply = await run(call, scope, claim);
-    return slot && isQueued(reply) ? await acquireWithoutSlot(call, scope, slot, end, run) : reply;
+    const reply = await runner.start(call, claim);
+    return slot && isQueued(reply) ? await acquireWithoutSlot(runner, call, slot, end) : reply;
   } finally {
     if (slot) waits.leave(slot);
   }
@@ -43,39 +52,24 @@ export async function runWaiting(call: Call, scope: Scope, tenant: string, run: 
  *    operation that a batch has queued, or finds its grant.
  * 2. It waits in the client. If no call waits for this lock at the server, the first one polls.
  * 3. With a slot, it waits at the server for the rest of its window. If the window ends first (at
- *    the monotonic time `end`), it returns the last refusal.
+ *    the monotonic time `end`), it tries once more: only the cluster can report the lock as held.
  */
-async function acquireWithoutSlot(
-  call: Call,
-  scope: Scope,
-  slot: Slot,
-  end: number,
-  run: Run,
-): Promise<Reply> {
+async function acquireWithoutSlot(runner: Runner, call: Call, slot: Slot, end: number): Promise<Reply> {
   const rest = () => Math.max(0, end - monotonic());
+  const timeLeft = () => Math.max(0, end + runner.timeout - monotonic());
   const isGranted = () => slot.granted;
-  let refusal: Reply | undefined;
-  let interval = POLL_FIRST;
-  while (!isGranted()) {
-    if (!refusal || isFirst(slot)) {
-      const poll = polls.claim(slot.name, scope.wake);
-      try {
-        await scope.until(rest(), () => poll.granted || isGranted());
-        if (isGranted()) break;
-        const body = { ...call.body, retryAttempts: 0 };
-        refusal = await run({ ...call, body, window: 0, windowMax: undefined }, scope);
-      } finally {
-        polls.leave(poll);
-      }
-      if (refusal.error?.code !== 'lock_held') return refusal;
+  const poll = { ...call, body: { ...call.body, retryAttempts: 0 }, window: 0 };
+  for (let interval = POLL_FIRST; !isGranted(); interval = Math.min(interval * 2, POLL_MAX)) {
+    const reply = await runner.start({ ...poll, timeout: timeLeft() });
+    if (reply.error?.code !== 'lock_held' || rest() === 0) return reply;
+    const pollAt = isFirst(slot) ? Math.min(end, monotonic() + interval) : 0;
+    while (!isGranted()) {
+      const delay = isFirst(slot) ? pollAt - monotonic() : rest();
+      if (delay <= 0) break;
+      await runner.pause(delay, call.signal, slot);
     }
-    if (rest() === 0) return refusal;
-    if (isFirst(slot)) {
-      await scope.until(Math.min(rest(), interval), isGranted);
-      interval = Math.min(interval * 2, POLL_MAX);
-    } else await scope.until(rest(), () => isGranted() || isFirst(slot));
-    scope.throwIfAborted();
   }
-  const body = { ...call.body, retryJitter: undefined };
-  return run({ ...call, body, alone: true, window: rest(), windowMax: call.windowMax ?? Infinity }, scope);
+  const timeout = Math.min(runner.timeout, timeLeft());
+  const windowMax = call.windowMax ?? Infinity;
+  return runner.start({ ...call, alone: true, window: rest(), windowMax, timeout }, isGranted);
 }

@@ -1,0 +1,75 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+import { warn } from './client/environment.js';
+import type { ReleaseTerms } from './contract.js';
+import { disposeWith } from './disposable.js';
+import type { Grant, HeldLock } from './grant.js';
+
+/** The lock is not released, because the work that it protects may still be running. */
+function onCollected({ key, remaining }: Grant): void {
+  if (remaining() <= 0) return;
+  warn(`the lock ${JSON.stringify(key)} was garbage-collected, and is still renewed; hint: call release()`);
+}
+
+const handles =
+  typeof FinalizationRegistry === 'function' ? new FinalizationRegistry(onCollected) : undefined;
+
+/**
+ * A lock that the client keeps alive until it is released. Created by {@link Evermind.lock}. If it is
+ * garbage-collected before that, the client logs a warning, and keeps the lock.
+ */
+export class Lock implements HeldLock {
+  readonly key: string;
+  readonly keys: readonly string[];
+  readonly uuid: string;
+  readonly fencingToken: number;
+  readonly fenceFrom: number;
+  /**
+   * Returns the time in ms for which the lock is guaranteed to be held; 0 or less once it is lost or
+   * released. Safe to destructure.
+   */
+  readonly remaining: () => number;
+  /** Calls {@link Lock.release} at the end of `await using`. Missing if the runtime does not support it. */
+  declare [Symbol.asyncDispose]: () => Promise<void>;
+  /** A separate object, because the client's timers keep it reachable. */
+  readonly #grant: Grant;
+
+  /** @internal */
+  constructor(grant: Grant) {
+    this.key = grant.key;
+    this.keys = grant.keys;
+    this.uuid = grant.uuid;
+    this.fencingToken = grant.fencingToken;
+    this.fenceFrom = grant.fenceFrom;
+    this.remaining = grant.remaining;
+    this.#grant = grant;
+    handles?.register(this, grant, this);
+  }
+
+  get signal(): AbortSignal {
+    return this.#grant.signal;
+  }
+
+  /**
+   * Releases the lock. A second call has no effect. Resolves to true if a node confirmed the release
+   * within the client's `timeout`. Otherwise the release is repeated in the background until the lease
+   * or session ends, unless the lock was adopted. With `after`, the lock stays closed to all clients
+   * for that many ms, but not beyond its lease or session.
+   *
+   * @throws {@link LockLostError} if the lock was already lost.
+   */
+  release(terms?: ReleaseTerms): Promise<boolean> {
+    handles?.unregister(this);
+    return this.#grant.release(terms);
+  }
+}
+
+disposeWith(Lock, (lock) => lock.release());
+
+/**
+ * A lock that lasts until it is released or its session ends. Created by {@link Session.lock}.
+ *
+ * Its `signal` is aborted with a {@link LockLostError} when the session ends, when `maxHold` is
+ * reached, or when a keep-alive reports a forced release, up to a third of the session's `ttl` after
+ * that release. Aborting the caller's own signal also aborts it, but does not release the lock.
+ */
+export type SessionLock = Lock;

@@ -1,0 +1,72 @@
+import { left } from '../clock.js';
+import { later } from '../timers.js';
+import type { Endpoint } from './endpoint.js';
+import type { Flight, Passenger } from './flight.js';
+import { HANDOVER } from './timing.js';
+import type { Part } from './wait.js';
+
+/** The most open requests of a waiting acquire, and of any call at a sole endpoint. */
+const OPEN_MAX = 3;
+
+/** An open request of a call, with the part of the wait that it covers. */
+interface Attempt {
+  readonly flight: Flight;
+  readonly part: Part | undefined;
+}
+
+/** The open requests of one call. */
+export class Attempts {
+  /** The number of requests so far, including those that have ended. */
+  total = 0;
+  readonly #passenger: Passenger;
+  /** Oldest first. */
+  #open: Attempt[] = [];
+
+  constructor(passenger: Passenger) {
+    this.#passenger = passenger;
+  }
+
+  get size(): number {
+    return this.#open.length;
+  }
+
+  /** True if a request is not overdue yet. Its timer will then trigger the next request. */
+  get hasTimely(): boolean {
+    return this.#open.some(({ flight }) => !flight.isOverdue);
+  }
+
+  add(flight: Flight, part: Part | undefined): void {
+    this.total += 1;
+    this.#open.push({ flight, part });
+    if (flight.lane !== 'waits' || this.size < OPEN_MAX) return;
+    for (const surplus of this.#open.slice(0, -OPEN_MAX)) this.close(surplus.flight);
+    const [oldest] = this.#open;
+    if (oldest) later(HANDOVER, this.close.bind(this, oldest.flight));
+  }
+
+  isAt(endpoint: Endpoint): boolean {
+    return this.#open.some(({ flight }) => flight.endpoint === endpoint);
+  }
+
+  /** Returns true if another request can reach another node. A sole endpoint may be a load balancer. */
+  canHedge(endpoints: readonly Endpoint[]): boolean {
+    return endpoints.length === 1 ? this.size < OPEN_MAX : endpoints.some((endpoint) => !this.isAt(endpoint));
+  }
+
+  /** Returns true if a refusal only ends an earlier part of a wait whose current part is `current`. */
+  isSuperseded(flight: Flight, code: string, current: Part | undefined): boolean {
+    const part = this.#open.find((attempt) => attempt.flight === flight)?.part;
+    if (code === 'operation_stale') return part !== current;
+    // A part times out before its renewal if the process is paused.
+    return code === 'lock_held' && part?.end !== undefined && left(part.end) <= 0;
+  }
+
+  close(flight: Flight): void {
+    this.#open = this.#open.filter((attempt) => attempt.flight !== flight);
+    flight.leave(this.#passenger);
+  }
+
+  closeAll(): void {
+    for (const { flight } of this.#open) this.close(flight);
+  }
+}

@@ -1,0 +1,22 @@
+/** The lanes of an endpoint. `waits` has the requests that a node keeps open on purpose. */
+export type LaneName = 'renewals' | 'releases' | 'calls' | 'waits';
+
+/** One address of a node or a load balancer. */
+export class Endpoint {
+  /** The configured URL, without a trailing slash. */
+  readonly url: string;
+  /** An IP address of the URL's host. Undefined if the sender chooses it. */
+  readonly address: string | undefined;
+  /** True after a late or failed request, until a timely response. */
+  isSlow = false;
+  /** True during the first look-up of the host, whose addresses then replace this endpoint. */
+  isResolving = false;
+  readonly inFlight: Record<LaneName, number> = { renewals: 0, releases: 0, calls: 0, waits: 0 };
+  /** The monotonic time in ms until which a lane sends no batch, because one was refused. */
+  readonly singlesUntil: Partial<Record<LaneName, number>> = {};
+
+  constructor(url: string, address?: string) {
+    this.url = url;
+    this.address = address;
+  }
+}

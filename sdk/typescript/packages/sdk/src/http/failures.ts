@@ -1,0 +1,81 @@
+import { type EvermindError, errorOf, isNothingDone } from '../errors.js';
+import type { Call } from './call.js';
+import type { Endpoint } from './endpoint.js';
+import { type Outcome, type Reply, unanswered, wasNeverSent } from './exchange.js';
+
+/** The limit of the first backoff in ms. It doubles after each failure. */
+const BACKOFF_FIRST = 50;
+
+/** The failed requests of one call, and the effect that they may have had. */
+export class Failures {
+  /** True if a request may have taken effect. */
+  mayBeApplied = false;
+  /** True if a request may have reached the cluster. After a restore, the first ones do not. */
+  hasReachedCluster = false;
+  /** True if the call may have taken effect under a client id that it no longer uses. */
+  isForgotten = false;
+  hadMismatch = false;
+  /** The number of requests that found no server. */
+  unsent = 0;
+  /** A 410 from a node that no longer has the requested events. */
+  gone: Reply | undefined;
+  /** The last error of each endpoint, because the final error may not be the root cause. */
+  readonly errors = new Map<Endpoint, EvermindError>();
+  #lastResponse: Outcome | undefined;
+  #last: Outcome | undefined;
+  #streak = 0;
+
+  record(endpoint: Endpoint, outcome: Outcome): void {
+    const { reply, error = unanswered() } = outcome;
+    this.errors.set(endpoint, error);
+    this.#last = outcome;
+    if (reply) this.#lastResponse = outcome;
+    if (error.status === 410) this.gone = reply;
+    if (wasNeverSent(error)) this.unsent += 1;
+    else if (!rejectsClientId(error)) {
+      this.hasReachedCluster ||= error.status !== 421;
+      // A proxy's 503 does not prove that nothing was done.
+      this.mayBeApplied ||= error.status !== 429 && !isNothingDone(error);
+    }
+  }
+
+  /** Returns the next delay in ms, with full jitter. `jitter` is uniform over [0, 1). */
+  backoff(jitter: number, max: number): number {
+    return jitter * Math.min(BACKOFF_FIRST * 2 ** this.#streak++, max);
+  }
+
+  /** Resets the backoff, because the call was waiting in the lock's queue rather than failing. */
+  resetBackoff(): void {
+    this.#streak = 0;
+  }
+
+  /** Returns the result of a call that gives up: a response, or the reason why there is none. */
+  result({ body, once }: Call): Reply | EvermindError {
+    const softFail = (body as { softFail?: unknown } | undefined)?.softFail === true;
+    // An earlier refusal must not hide that a call without deduplication may have taken effect.
+    const outcome = once ? this.#last : (this.#lastResponse ?? this.#last);
+    const { reply, error: last = unanswered() } = outcome ?? {};
+    if (rejectsClientId(last)) {
+      return errorOf('the outcome of an earlier attempt is unknown', {
+        code: 'outcome_unknown',
+        cause: last,
+      });
+    }
+    const others = [...this.errors]
+      .filter(([, error]) => error !== last)
+      .map(([{ url }, { code }]) => `${url} (${code})`);
+    const error = errorOf(last.message + (others.length ? `; other nodes: ${others.join(', ')}` : ''), last);
+    if (!reply) return error;
+    // A node does not apply `softFail` to the failure of a whole batch.
+    return {
+      ...reply,
+      error,
+      softened: reply.softened || (softFail && !reply.foreign && error.status === 503),
+    };
+  }
+}
+
+/** Returns true if the cluster has dropped the client id, or a clone of this process has used it. */
+export function rejectsClientId({ code }: EvermindError): boolean {
+  return code === 'client_expired' || code === 'operation_stale' || code === 'idempotency_mismatch';
+}

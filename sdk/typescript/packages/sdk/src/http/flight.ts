@@ -1,0 +1,190 @@
+import { moment, monotonic } from '../clock.js';
+import type { EvermindError } from '../errors.js';
+import type { Setting } from '../setting.js';
+import { type Message, join, refusesBatches, split } from './batch.js';
+import type { Call } from './call.js';
+import type { Endpoint, LaneName } from './endpoint.js';
+import {
+  type Done,
+  type HttpRequest,
+  type HttpResponse,
+  type Outcome,
+  type Sender,
+  unanswered,
+  unreachable,
+} from './exchange.js';
+import { isTemporary, read } from './reply.js';
+
+/** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
+const SINGLES_FOR = 10_000;
+
+/** The settings of all requests of a client. */
+export interface Wire {
+  readonly sender: Sender;
+  readonly apiKey: Setting<string> | undefined;
+  /** Removed from the keys in responses. */
+  readonly prefix: string;
+}
+
+/** The times in ms after which a request is overdue (may be Infinity), and is closed. */
+export interface Timing {
+  readonly overdue: number;
+  readonly limit: number;
+}
+
+/** A call, as the request that carries it sees it. */
+export interface Passenger {
+  readonly call: Call;
+  readonly traceparent: string | undefined;
+  onSent(flight: Flight): Timing;
+  onOverdue(flight: Flight, error: EvermindError): void;
+  onOutcome(flight: Flight, outcome: Outcome): void;
+  /** The operation failed in a batch, but may succeed as a single request. */
+  onBatchRefused(flight: Flight, mayBeApplied: boolean): void;
+}
+
+/** A call with the content that it sends. */
+export interface Entry {
+  readonly passenger: Passenger;
+  readonly message: Message;
+}
+
+/**
+ * One HTTP request in flight, with one operation or a batch. Its calls share its timer and its
+ * jitter, so that a batch is hedged and retried as a batch.
+ */
+export class Flight {
+  readonly endpoint: Endpoint;
+  readonly lane: LaneName;
+  /** The moment before the request was sent. */
+  readonly sent = moment();
+  /** The moment at which it got its response, or failed. */
+  ended = this.sent;
+  /** Scales the backoff after a failure: uniform over [0, 1). */
+  readonly jitter = Math.random();
+  isOverdue = false;
+  readonly #wire: Wire;
+  readonly #entries: readonly Entry[];
+  /** The calls that still want the response. */
+  readonly #waiting = new Set<Passenger>();
+  readonly #apiKey: string | undefined;
+  readonly #request: HttpRequest;
+  readonly #onEnd: () => void;
+  #isOpen = true;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #cancel: (() => void) | undefined;
+
+  /** `onEnd` is called when the request no longer takes a place in its lane. */
+  constructor(
+    wire: Wire,
+    endpoint: Endpoint,
+    lane: LaneName,
+    entries: [Entry, ...Entry[]],
+    onEnd: () => void,
+  ) {
+    this.endpoint = endpoint;
+    this.lane = lane;
+    this.#wire = wire;
+    this.#entries = entries;
+    this.#onEnd = onEnd;
+    this.#apiKey = wire.apiKey?.get();
+    const { call, traceparent } = entries[0].passenger;
+    const { path, body, numbering } =
+      entries.length > 1 ? join(entries.map(({ message }) => message)) : entries[0].message;
+    const headers: Record<string, string> = {};
+    if (this.#apiKey) headers['Authorization'] = `Bearer ${this.#apiKey}`;
+    if (body) headers['Content-Type'] = 'application/json';
+    if (numbering) {
+      headers['Evermind-Client'] = numbering.client;
+      headers['Evermind-Operation'] = numbering.operation;
+    }
+    if (traceparent) headers['traceparent'] = traceparent;
+    this.#request = { endpoint, lane, method: call.method, path, headers, body, once: call.once };
+  }
+
+  send(): void {
+    let overdue = Infinity;
+    let limit = Infinity;
+    for (const { passenger } of this.#entries) {
+      this.#waiting.add(passenger);
+      const timing = passenger.onSent(this);
+      overdue = Math.min(overdue, timing.overdue);
+      limit = Math.min(limit, timing.limit);
+    }
+    this.endpoint.inFlight[this.lane] += 1;
+    this.#startTimer(overdue, limit);
+    try {
+      this.#cancel = this.#wire.sender.send(this.#request, this.#receive);
+    } catch (cause) {
+      this.#receive(undefined, cause);
+    }
+  }
+
+  /** Withdraws a call. Its operation stays in the batch; the last withdrawal closes the connection. */
+  leave(passenger: Passenger): void {
+    this.#waiting.delete(passenger);
+    if (this.#waiting.size === 0 && this.#end()) this.#cancel?.();
+  }
+
+  #startTimer(overdue: number, limit: number): void {
+    const onTimer = () => {
+      if (overdue < limit) {
+        this.isOverdue = true;
+        this.#startTimer(Infinity, limit - overdue);
+        const error = unanswered();
+        for (const passenger of this.#waiting) passenger.onOverdue(this, error);
+      } else if (this.#end()) {
+        this.#cancel?.();
+        this.#fail(unanswered(), false);
+      }
+    };
+    this.#timer = setTimeout(onTimer, Math.min(overdue, limit));
+  }
+
+  /** Frees the place in the lane. Returns false if the request had already ended. */
+  #end(): boolean {
+    if (!this.#isOpen) return false;
+    this.#isOpen = false;
+    this.ended = moment();
+    clearTimeout(this.#timer);
+    this.endpoint.inFlight[this.lane] -= 1;
+    this.#onEnd();
+    return true;
+  }
+
+  readonly #receive: Done = (response, cause) => {
+    if (!this.#end()) return;
+    if (!response) {
+      this.#fail(unreachable(this.endpoint.url, cause), true);
+      return;
+    }
+    if (response.status === 401) this.#wire.apiKey?.reload();
+    if (this.#entries.length > 1) this.#receiveBatch(response);
+    else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
+  };
+
+  #receiveBatch(response: HttpResponse): void {
+    const results = split(response, this.#entries.length);
+    const isRefused = !results && refusesBatches(response);
+    if (isRefused) this.endpoint.singlesUntil[this.lane] = monotonic() + SINGLES_FOR;
+    this.#entries.forEach(({ passenger }, index) => {
+      const result = results?.[index];
+      if (!this.#waiting.has(passenger)) {
+        if (result?.status === 200) passenger.call.onLate?.();
+      } else if (isRefused || result?.status === 429) {
+        passenger.onBatchRefused(this, isRefused && response.status < 400);
+      } else this.#deliver(passenger, result ?? response, response.status >= 500);
+    });
+  }
+
+  #deliver(passenger: Passenger, response: HttpResponse, hasBatchFailed: boolean): void {
+    const reply = read(this.#request, response, this.sent, this.ended, this.#wire.prefix);
+    const hasNewKey = response.status === 401 && this.#wire.apiKey?.get() !== this.#apiKey;
+    const temporary = hasBatchFailed || hasNewKey || isTemporary(reply);
+    passenger.onOutcome(this, { reply, error: reply.error, temporary, broken: false });
+  }
+
+  #fail(error: EvermindError, broken: boolean): void {
+    for (const passenger of this.#waiting) passenger.onOutcome(this, { error, temporary: true, broken });
+  }
+}

@@ -1,0 +1,26 @@
+import type { Fetch } from './exchange.js';
+
+/** The options that determine how requests reach the cluster. */
+export interface ConnectionOptions {
+  /**
+   * One or several nodes of the cluster, as `http://host:port`. The client starts with a random
+   * node, and uses the next when it does not respond. In Node, each of up to 16 addresses of a name
+   * counts as a node. Default: the comma-separated URLs in the variable `EVERMIND_BASE_URL`, or else
+   * the cluster of `evermind dev` on this machine.
+   */
+  readonly endpoint?: string | readonly string[] | undefined;
+  /**
+   * The time in ms after which a call fails, counted from the end of its wait: 1 to 86,400,000. It
+   * includes DNS, connecting and all retries. Default: 3,000.
+   */
+  readonly timeout?: number | undefined;
+  /** The CA certificates (PEM) to trust instead of Node's. Only in Node, and without `fetch`. */
+  readonly ca?: string | Uint8Array | undefined;
+  /**
+   * A file with the certificates for `ca`, which is read again when it changes. Only in Node, and
+   * without `fetch`. Default: the variable `EVERMIND_CA_FILE`.
+   */
+  readonly caFile?: string | undefined;
+  /** Sends all requests. Default: the client's own connections in Node, elsewhere the global `fetch`. */
+  readonly fetch?: Fetch | undefined;
+}

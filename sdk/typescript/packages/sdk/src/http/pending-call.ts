@@ -1,0 +1,320 @@
+import { monotonic } from '../clock.js';
+import { EvermindError, isDecision } from '../errors.js';
+import { TIMER_MAX, onAbort, reasonOf, timeLimit } from '../timers.js';
+import { Attempts } from './attempts.js';
+import { type Message, isBatchable } from './batch.js';
+import type { RetryBudget } from './budget.js';
+import { type Call, type Retry, laneOf, operationFor } from './call.js';
+import type { Endpoint, LaneName } from './endpoint.js';
+import type { Endpoints } from './endpoints.js';
+import { type Outcome, type Reply, unanswered } from './exchange.js';
+import { Failures, rejectsClientId } from './failures.js';
+import type { Flight, Timing } from './flight.js';
+import type { Lane, QueuedCall } from './lane.js';
+import type { Counter, Operation } from './operations.js';
+import { isQueued, queuedReply } from './reply.js';
+import * as timing from './timing.js';
+import { Wait } from './wait.js';
+
+/** The state that the calls of one transport share. */
+export interface Route {
+  /** The client's option, in ms. */
+  readonly timeout: number;
+  readonly endpoints: Endpoints;
+  readonly lanes: Record<LaneName, Lane>;
+  readonly budget: RetryBudget;
+  readonly counters: Set<Counter>;
+  readonly onRetry: ((retry: Retry) => void) | undefined;
+  readonly onEnd: (call: PendingCall) => void;
+}
+
+/**
+ * A call in progress. It reacts to each event of its requests by ending, or by queueing one more
+ * request. It is in at most one queue or backoff at a time.
+ */
+export class PendingCall implements QueuedCall {
+  readonly call: Call;
+  readonly traceparent: string | undefined;
+  readonly result: Promise<Reply>;
+  lane: LaneName;
+  isBatchable: boolean;
+  readonly #route: Route;
+  /** The monotonic time in ms at which the call gives up, or Infinity. */
+  readonly #expires: number;
+  readonly #wait: Wait | undefined;
+  readonly #claimSlot: (() => boolean) | undefined;
+  readonly #attempts = new Attempts(this);
+  #body: string | null;
+  #operation: Operation | undefined;
+  #failures: Failures | undefined;
+  /** The endpoint that must get the next request, and the endpoint that should not. */
+  #pinned: Endpoint | undefined;
+  #avoided: Endpoint | undefined;
+  #resolve!: (reply: Reply) => void;
+  #reject!: (reason: unknown) => void;
+  readonly #stopTimer: () => void;
+  #stopBackoff: (() => void) | undefined;
+  readonly #stopListening: (() => void) | null | undefined;
+
+  /**
+   * Starts a call. An acquire that may wait has `claimSlot`, which returns true if it has a wait slot.
+   * If it needs a slot and gets none, its result is `queued`.
+   */
+  constructor(route: Route, call: Call, traceparent: string | undefined, claimSlot?: () => boolean) {
+    const start = monotonic();
+    const limit = (call.window ?? 0) + (call.timeout ?? route.timeout);
+    this.call = call;
+    this.traceparent = traceparent;
+    this.lane = laneOf(call);
+    this.isBatchable = !call.alone && isBatchable(call.path);
+    this.#route = route;
+    this.#expires = start + limit;
+    this.#claimSlot = claimSlot;
+    this.#wait = claimSlot && new Wait(call, start);
+    this.#body = call.body ? JSON.stringify(this.#wait?.nextPart() ?? call.body) : null;
+    // A clean-up takes its number at once, before other calls fill the client id of its acquire.
+    if (call.affinity?.counter) this.#operation = operationFor(call, route.counters);
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    this.#stopTimer = timeLimit(limit, this.#giveUp.bind(this));
+    this.#enqueue(false);
+    const { signal } = call;
+    this.#stopListening =
+      signal &&
+      onAbort(signal, () => {
+        this.abort(reasonOf(signal));
+      });
+  }
+
+  abort(reason: unknown): void {
+    this.#end();
+    this.#reject(reason);
+  }
+
+  candidates(): readonly Endpoint[] {
+    const { all } = this.#route.endpoints;
+    if (this.#attempts.total === 0) return all;
+    if (this.#pinned) return [this.#pinned];
+    const asked = this.#failures?.gone && this.#failures.errors;
+    const others = all.filter(
+      (one) => one !== this.#avoided && !this.#attempts.isAt(one) && !asked?.has(one),
+    );
+    return others.length > 0 ? others : all;
+  }
+
+  message(): Message {
+    const wait = this.#wait;
+    // A window begins when the cluster accepts the acquire, so after an outage it would outlast the
+    // time limit. A last operation that does not wait then gets the outcome.
+    if (wait && monotonic() >= wait.end) wait.shortenAfter(this.#route.timeout / 2);
+    const part = wait?.nextPart();
+    if (part) {
+      this.#body = JSON.stringify(part);
+      this.#operation?.renew();
+    }
+    this.#operation ??= operationFor(this.call, this.#route.counters);
+    return { path: this.call.path, body: this.#body, numbering: this.#operation?.numbering() };
+  }
+
+  prepareSingle(): LaneName | undefined {
+    if (!this.#claimSlot) return this.lane;
+    if (!this.#claimSlot()) {
+      this.#finish(queuedReply());
+      return undefined;
+    }
+    // The request may wait, so a batch can no longer take its place.
+    this.#stopBatching();
+    return this.lane;
+  }
+
+  onSent(flight: Flight): Timing {
+    this.#attempts.add(flight, this.#wait?.part);
+    this.#pinned = this.#avoided = undefined;
+    const { once, pollTimeout } = this.call;
+    // A poll is not hedged, because each request counts against the server's limit on watchers.
+    if (once ?? pollTimeout) return { overdue: Infinity, limit: pollTimeout ?? TIMER_MAX };
+    const isSole = this.#route.endpoints.all.length === 1;
+    const delay = this.#hedgeDelay(isSole || this.#attempts.size === 1);
+    const hedge = isSole ? 2 * delay : delay;
+    if (!this.#wait || flight.lane !== 'waits') return { overdue: hedge, limit: timing.REQUEST_MAX };
+    return { overdue: this.#wait.nextRequestAfter(isSole, delay), limit: timing.WAITING_REQUEST_MAX };
+  }
+
+  onOverdue(flight: Flight, error: EvermindError): void {
+    const { endpoints } = this.#route;
+    const wait = flight.lane === 'waits' ? this.#wait : undefined;
+    if (wait && monotonic() < wait.end) {
+      this.#continueWait(wait);
+      return;
+    }
+    endpoints.markSlow(flight.endpoint);
+    if (this.#attempts.hasTimely || !this.#attempts.canHedge(endpoints.all)) return;
+    this.#report(flight, error, 0);
+    this.#enqueue(true);
+  }
+
+  onBatchRefused(flight: Flight, mayBeApplied: boolean): void {
+    this.#attempts.close(flight);
+    if (mayBeApplied) (this.#failures ??= new Failures()).mayBeApplied = true;
+    this.#stopBatching();
+    this.#enqueue(false);
+  }
+
+  onOutcome(flight: Flight, outcome: Outcome): void {
+    const { reply, error, temporary } = outcome;
+    const isSuperseded = error && this.#attempts.isSuperseded(flight, error.code, this.#wait?.part);
+    this.#attempts.close(flight);
+    if (isSuperseded) {
+      if (!this.#attempts.hasTimely) this.#enqueue(false);
+    } else if (!reply || temporary) this.#onFailure(flight, outcome);
+    else if (error && this.#operation && rejectsClientId(error)) this.#changeClientId(flight, outcome, reply);
+    else if (this.#wait && isQueued(reply) && flight.lane !== 'waits') this.#onQueued(flight, this.#wait);
+    else this.#accept(flight, reply);
+  }
+
+  #onQueued({ endpoint }: Flight, wait: Wait): void {
+    // A hedged batch reports it twice.
+    if (this.lane === 'waits') return;
+    wait.recordQueued();
+    // The node keeps the queue position until the acquire is repeated there as a single request.
+    this.#pinned = endpoint;
+    this.#stopBatching();
+    this.#enqueue(false);
+  }
+
+  #continueWait(wait: Wait): void {
+    const maySend = wait.wasQueued || this.#route.budget.take();
+    wait.recordQueued();
+    this.#failures?.resetBackoff();
+    this.#enqueue(false, maySend ? undefined : monotonic() + wait.nextRequestAfter(false, 0));
+  }
+
+  #accept({ endpoint, isOverdue, lane }: Flight, reply: Reply): void {
+    const { endpoints, budget } = this.#route;
+    // A proxy's response ends the call too, but the next call tries another endpoint.
+    if (reply.foreign) endpoints.markSlow(endpoint);
+    else {
+      endpoints.markResponsive(endpoint, !isOverdue);
+      // The node has overtaken an earlier request, which could not be called late.
+      if (lane === 'waits' && !isOverdue && this.#attempts.size > 0) endpoints.prefer(endpoint);
+      if (!reply.error) budget.recordSuccess();
+      // Other refusals happen before the cluster records the client.
+      if (!reply.error || isDecision(reply.error)) {
+        this.#operation?.answered();
+        // The uuid no longer holds the lock, so the earlier request released it.
+        if (this.#failures?.isForgotten && this.call.path === '/lock/release') {
+          reply = { ...reply, body: { released: true, message: null }, softened: true };
+        }
+      }
+    }
+    this.#finish(reply);
+  }
+
+  #onFailure(flight: Flight, outcome: Outcome): void {
+    const { endpoints } = this.#route;
+    const failures = (this.#failures ??= new Failures());
+    failures.record(flight.endpoint, outcome);
+    // The client itself closes a waiting request when its successor has taken over.
+    const isReplaced = this.#wait && flight.isOverdue && !outcome.reply && !outcome.broken;
+    if (!isReplaced) endpoints.markSlow(flight.endpoint);
+    if (this.#attempts.hasTimely) return;
+    if (this.#wait?.recordFailure(flight, outcome)) failures.resetBackoff();
+    if (outcome.error?.code === 'restoring' && this.#attempts.size === 0) this.#wait?.shortenAfter(0);
+    // A wait needs its successor, even at a node that has one of its requests.
+    if (this.lane === 'waits') this.#avoided = flight.endpoint;
+    if (failures.gone && endpoints.all.every((one) => failures.errors.has(one))) this.#finish(failures.gone);
+    else if (this.call.once && failures.mayBeApplied) this.#giveUp();
+    else this.#retry(flight, failures, outcome.error);
+  }
+
+  /** Continues under a new client id. This request had no effect, but an earlier one may have. */
+  #changeClientId(flight: Flight, outcome: Outcome, reply: Reply): void {
+    const failures = (this.#failures ??= new Failures());
+    const isMismatch = reply.error?.code === 'idempotency_mismatch';
+    failures.record(flight.endpoint, outcome);
+    failures.isForgotten ||= this.#mayBeApplied();
+    this.#attempts.closeAll();
+    this.#operation?.restart();
+    // An extension must not be applied twice. A uuid acquires and releases a lock only once.
+    const isUnsafe =
+      this.call.path === '/lock/extend' && (failures.isForgotten || failures.hasReachedCluster);
+    if (isMismatch && failures.hadMismatch) this.#finish(reply);
+    else if (isUnsafe) this.#giveUp();
+    else this.#retry(flight, failures, reply.error);
+    failures.hadMismatch ||= isMismatch;
+  }
+
+  #retry(flight: Flight, failures: Failures, error = unanswered()): void {
+    const now = flight.ended.monotonic;
+    const waitsUntil = this.#expires === Infinity ? Infinity : (this.#wait?.end ?? now);
+    const requested = timing.requestedDelay(error, waitsUntil - now);
+    if (now + requested >= this.#expires) {
+      if (this.#attempts.size === 0) this.#giveUp();
+      return;
+    }
+    const delay = requested + failures.backoff(flight.jitter, timing.backoffMax(this.#route.timeout));
+    this.#report(flight, error, delay);
+    this.#enqueue(!this.#wait?.hasPosition, now + delay);
+  }
+
+  #mayBeApplied(): boolean {
+    return this.#attempts.size > 0 || this.#failures?.mayBeApplied === true;
+  }
+
+  #hedgeDelay(isFirst: boolean): number {
+    if (this.lane === 'releases') return timing.RELEASE_HEDGE;
+    return this.call.hedge ?? timing.defaultHedge(this.#route.timeout, isFirst);
+  }
+
+  #report({ endpoint }: Flight, error: EvermindError, delay: number): void {
+    this.call.onTrouble?.(error);
+    this.#route.onRetry?.({ error, endpoint: endpoint.url, path: this.call.path.replace(/\?.*/, ''), delay });
+  }
+
+  #stopBatching(): void {
+    this.#dequeue();
+    this.isBatchable = false;
+    if (this.#wait) this.lane = 'waits';
+  }
+
+  /** Queues the next request, now or at the monotonic time `time`. */
+  #enqueue(isCharged: boolean, time?: number): void {
+    this.#dequeue();
+    const lane = this.#route.lanes[this.lane];
+    if (time === undefined) lane.add(this, isCharged);
+    else this.#stopBackoff = lane.addAt(time, this, isCharged);
+  }
+
+  #dequeue(): void {
+    this.#stopBackoff?.();
+    this.#route.lanes[this.lane].delete(this);
+  }
+
+  #giveUp(): void {
+    const isInDoubt = this.call.once && this.#attempts.size > 0;
+    const result = this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered();
+    if (EvermindError.is(result)) this.abort(result);
+    else this.#finish(result);
+  }
+
+  #finish(reply: Reply): void {
+    this.#end();
+    this.#resolve(reply);
+  }
+
+  #end(): void {
+    const { affinity } = this.call;
+    if (affinity) {
+      affinity.wasSent ||= this.#attempts.total > (this.#failures?.unsent ?? 0);
+      affinity.isInDoubt ||= this.#mayBeApplied() || this.#failures?.isForgotten === true;
+    }
+    this.#stopTimer();
+    this.#stopListening?.();
+    this.#dequeue();
+    this.#attempts.closeAll();
+    this.#operation?.end();
+    this.#route.onEnd(this);
+  }
+}

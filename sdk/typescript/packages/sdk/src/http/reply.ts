@@ -1,0 +1,91 @@
+import { type Moment, moment } from '../clock.js';
+import type { Problem } from '../contract.js';
+import { errorOf } from '../errors.js';
+import { stripKeys } from '../prefix.js';
+import { type HttpRequest, type HttpResponse, type Reply, parse } from './exchange.js';
+import { redact } from './secrets.js';
+
+/** Parses a response, and removes `prefix` from its keys. */
+export function read(
+  request: HttpRequest,
+  response: HttpResponse,
+  sent: Moment,
+  received: Moment,
+  prefix: string,
+): Reply {
+  const { text } = response;
+  const success = response.status >= 200 && response.status < 300;
+  const json = response.json ?? parse(text);
+  const body = prefix ? (stripKeys(json, prefix) as typeof json) : json;
+  const problem = typeof body?.['code'] === 'string' ? (body as Problem) : undefined;
+  const ok = success && !problem;
+  const understood = body !== undefined || response.status === 204;
+  if (ok && understood) return { body, error: undefined, foreign: false, softened: false, sent, received };
+  const status = problem?.status ?? response.status;
+  const seconds = Number(response.header('retry-after') ?? NaN);
+  let message = problem?.message ?? `HTTP ${status} without an Evermind error`;
+  // Without a code the response is from another server, for example a proxy.
+  let code = problem?.code ?? (ok ? 'not_understood' : `http_${status}`);
+  if (code === 'wrong_cluster')
+    message += '; hint: check the endpoints, or restart the client if its cluster was replaced';
+  const redirect = redirectOf(response, request.endpoint.url);
+  if (redirect) {
+    // A redirect turns a POST into a GET, and another origin must not receive the API key.
+    message = `${new URL(request.endpoint.url).origin} redirects to ${redirect}: use the redirect's target as the endpoint (${message})`;
+    code = 'redirected';
+  }
+  const details = {
+    code,
+    status,
+    requestId: problem?.requestId,
+    retryAfter: seconds >= 0 ? seconds * 1000 : undefined,
+    body: problem ?? text,
+  };
+  // A proxy or another server may repeat the request in its response.
+  const key =
+    request.headers['Authorization']?.slice('Bearer '.length) ??
+    (parse(request.body ?? '')?.['apiKey'] as string | undefined) ??
+    '';
+  const error = errorOf(redact(message, key), redact(details, key));
+  return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
+}
+
+/** Returns the origin to which a response redirects, if it does. */
+function redirectOf(response: HttpResponse, base: string): string | undefined {
+  const location = response.status >= 300 && response.status < 400 && response.header('location');
+  try {
+    return location ? new URL(location, base).origin : response.redirect;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns true if a retry may succeed: after the API's 429, 503 and 504 (also with `softFail`), and
+ * after any error from a proxy that cannot reach its node.
+ */
+export function isTemporary({ foreign, error }: Reply): boolean {
+  if (!error) return false;
+  const { code, status = 0 } = error;
+  if (foreign && code !== 'redirected') return status >= 500 || status === 429 || status === 408;
+  // 410: another node may still have the events. 421: it may belong to the client's cluster.
+  return [410, 421, 429, 503, 504].includes(status);
+}
+
+/** Returns true if an acquire has to wait, and must be repeated as a single request to do so. */
+export function isQueued({ body }: Reply): boolean {
+  return (body as { queued?: unknown } | undefined)?.queued === true;
+}
+
+/** Returns the result of an acquire that needs a wait slot, and has none. */
+export function queuedReply(): Reply {
+  const now = moment();
+  return {
+    body: { queued: true },
+    error: undefined,
+    foreign: false,
+    softened: false,
+    sent: now,
+    received: now,
+  };
+}

@@ -1,0 +1,38 @@
+// The delays of "Retries have a budget" in docs/reference/clients.md, in ms.
+import type { EvermindError } from '../errors.js';
+
+/** The time after which a request without a response is closed. */
+export const REQUEST_MAX = 5_000;
+/** The same for a waiting request, because proxies and `fetch` close idle requests. */
+export const WAITING_REQUEST_MAX = 25_000;
+/** The time for which a replaced request of a wait stays open, so that its successor is queued first. */
+export const HANDOVER = 1_000;
+/** The hedge delay of a release: short enough to reach five nodes in 2 s. */
+export const RELEASE_HEDGE = 400;
+
+/** Returns the hedge delay of a renewal. A node that hangs must leave time for the others. */
+export function renewalHedge(lease: number): number {
+  return clamp(lease / 10, 250, 1_000);
+}
+
+/** Returns the hedge delay of an acquire or a read. */
+export function defaultHedge(timeout: number, isFirst: boolean): number {
+  return Math.min(1_000, timeout / 3) / (isFirst ? 1 : 2);
+}
+
+/** Returns the longest backoff, which leaves time for several retries. */
+export function backoffMax(timeout: number): number {
+  return clamp(timeout / 3, 250, 2_000);
+}
+
+/** Returns the delay that the cluster has requested, for a call that can wait for another `rest` ms. */
+export function requestedDelay({ code, status, retryAfter = 0 }: EvermindError, rest: number): number {
+  // An operator may end the hold-off after a restore early.
+  if (code === 'restoring') return rest > 0 ? Math.min(clamp(retryAfter, 1_000, 5_000), rest) : retryAfter;
+  // A 429 is about the client. Other errors are about one node.
+  return status === 429 ? retryAfter : 0;
+}
+
+function clamp(value: number, min: number, max: number): number {
+  return Math.max(min, Math.min(value, max));
+}

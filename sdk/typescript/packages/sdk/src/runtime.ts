@@ -1,0 +1,25 @@
+// The functions that depend on the runtime. The build for Node replaces this module with
+// `node/runtime.ts` (see `tsdown.config.ts`).
+import { builtin } from './client/environment.js';
+import type { Sender, Trust } from './http/exchange.js';
+import type { ReadFile } from './setting.js';
+
+/** Creates a sender that is faster than `fetch`, if the runtime has one. */
+export const overSockets = undefined as ((trust: Trust) => Sender) | undefined;
+
+export const readFile: ReadFile = (path, encoding) => {
+  const fs = builtin('node:fs') as { readFileSync: ReadFile } | undefined;
+  if (!fs) throw new Error('this runtime has no files');
+  return fs.readFileSync(path, encoding);
+};
+
+/** Returns 128 random bits as 32 hexadecimal digits. Keeps none in advance: clones would share them. */
+export function randomHex(): string {
+  const words = crypto.getRandomValues(new Uint16Array(8));
+  return Array.from(words, (word) => word.toString(16).padStart(4, '0')).join('');
+}
+
+/** Returns the limit on open files, if it is known. */
+export function openFilesMax(): number | undefined {
+  return undefined;
+}

@@ -1,0 +1,26 @@
+/** Counts running tasks, so that a closing client can wait for them. */
+export class WaitGroup {
+  #count = 0;
+  #onIdle: (() => void) | undefined;
+
+  add(): void {
+    this.#count += 1;
+  }
+
+  done(): void {
+    this.#count -= 1;
+    if (this.#count === 0) this.#onIdle?.();
+  }
+
+  /** Resolves to true when no task runs, or to false after `ms`. Supports one caller at a time. */
+  idle(ms: number): Promise<boolean> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, Math.max(0, ms), false);
+      this.#onIdle = () => {
+        clearTimeout(timer);
+        resolve(true);
+      };
+      if (this.#count === 0) this.#onIdle();
+    });
+  }
+}

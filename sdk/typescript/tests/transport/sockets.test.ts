@@ -1,0 +1,185 @@
+import { execFile } from 'node:child_process';
+import dns from 'node:dns';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { createServer, type RequestListener, type Server } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
+import { type AddressInfo, type Socket, createServer as createTcpServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+
+import { createApiKey, Evermind } from '@evermind-sh/sdk';
+
+import { until } from '../harness/until.ts';
+
+const run = promisify(execFile);
+const apiKey = 'evk_test';
+const empty: RequestListener = (_, response) => response.end('{}');
+
+afterEach(() => {
+  vi.unstubAllGlobals();
+  vi.unstubAllEnvs();
+  vi.restoreAllMocks();
+});
+
+async function listen(server: Server, scheme = 'http') {
+  const sockets: Socket[] = [];
+  server.on('connection', (socket: Socket) => sockets.push(socket));
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  onTestFinished(() => {
+    server.closeAllConnections();
+    server.close();
+  });
+  const endpoint = `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return { endpoint, sockets, evermind: new Evermind({ apiKey, endpoint }) };
+}
+
+/** Starts a server with a self-signed certificate for `name`, which is in the file `cert`. */
+async function listenWithTls(name: string) {
+  const directory = await mkdtemp(join(tmpdir(), 'evermind-tls-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const [key, cert] = [join(directory, 'key.pem'), join(directory, 'cert.pem')];
+  const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test';
+  const names = ['-addext', `subjectAltName=${name}`];
+  await run('openssl', [...request.split(' '), ...names, '-keyout', key, '-out', cert]);
+  const server = createTlsServer({ key: await readFile(key), cert: await readFile(cert) }, empty);
+  return { ...(await listen(server, 'https')), cert };
+}
+
+/** Answers each DNS look-up with the current content of `addresses`. */
+function resolveTo(addresses: string[]): void {
+  vi.spyOn(dns, 'lookup').mockImplementation((...args: unknown[]) => {
+    const done = args.at(-1) as (error: null, results: object[]) => void;
+    done(
+      null,
+      addresses.map((address) => ({ address, family: 4 })),
+    );
+  });
+}
+
+describe('in Node', () => {
+  test('calls share a connection without fetch, except one that cannot be repeated', async () => {
+    vi.stubGlobal('fetch', undefined);
+    const { endpoint, sockets, evermind } = await listen(createServer(empty));
+    for (let nth = 0; nth < 10; nth++) await evermind.cluster();
+    const opened = sockets.length;
+    expect(opened).toBeLessThan(5);
+    await createApiKey({ licenceKey: 'evl_x', endpoint });
+    expect(sockets).toHaveLength(opened + 1);
+  });
+
+  test('a call is repeated after a stale connection, and after half a response', async () => {
+    let requests = 0;
+    const server = createServer((request, response) => {
+      if (++requests !== 2) response.end('{"whole":true}');
+      else response.write('{', () => request.socket.destroy());
+    });
+    const { sockets, evermind } = await listen(server);
+    await evermind.cluster();
+    for (const socket of sockets) socket.destroy();
+    expect(await evermind.cluster()).toEqual({ whole: true });
+    expect(requests).toBe(3);
+  });
+
+  test('an endless response is an error, and its connection is closed', async () => {
+    const server = createServer((_, response) => {
+      const more = () => response.write(' '.repeat(1 << 20));
+      response.on('drain', more);
+      more();
+    });
+    const { sockets, evermind } = await listen(server);
+    await expect(evermind.cluster()).rejects.toMatchObject({ code: 'not_understood' });
+    await until('the connection is closed', () => sockets.every(({ destroyed }) => destroyed));
+  });
+
+  test("an endpoint's path prefix and a body outside ASCII are sent unchanged", async () => {
+    const server = createServer((request, response) => {
+      response.write(`{"path":"${request.url ?? ''}","body":`);
+      request.on('data', (chunk) => response.write(chunk)).on('end', () => response.end('}'));
+    });
+    const { endpoint } = await listen(server);
+    const body = { key: 'ключ🔒', uuid: 'u' };
+    const echo = await new Evermind({ apiKey, endpoint: `${endpoint}/locks/` }).release(body);
+    expect(echo).toEqual({ path: '/locks/lock/release', body });
+  });
+
+  test('TLS trusts NODE_EXTRA_CA_CERTS, and an idle connection does not keep the process alive', async () => {
+    const { endpoint, cert } = await listenWithTls('IP:127.0.0.1');
+
+    await expect(createApiKey({ licenceKey: 'evl_x', endpoint })).rejects.toThrow(
+      /self.signed.*hint: set EVERMIND_CA_FILE/,
+    );
+    const script = `
+      import { Evermind } from '@evermind-sh/sdk';
+      await new Evermind({ apiKey: 'evk_test', endpoint: '${endpoint}' }).cluster();
+      await new Promise(setImmediate);
+      console.log(process.getActiveResourcesInfo().filter((name) => /TCP|Timeout/.test(name)));`;
+    const { stdout } = await run(process.execPath, ['--input-type=module', '--eval', script], {
+      cwd: import.meta.dirname,
+      env: { ...process.env, NODE_EXTRA_CA_CERTS: cert },
+    });
+    expect(stdout).toBe('[]\n');
+  });
+});
+
+test('the CA file is read again, unless it is half written', async () => {
+  const [old, current] = [await listenWithTls('IP:127.0.0.1'), await listenWithTls('IP:127.0.0.1')];
+  const pem = await readFile(current.cert, 'utf8');
+  vi.stubEnv('EVERMIND_CA_FILE', old.cert);
+  let refusals = 0;
+  const evermind = new Evermind({
+    apiKey,
+    endpoint: current.endpoint,
+    timeout: 60_000,
+    onTrouble: () => ++refusals,
+  });
+  const call = evermind.cluster();
+  await until('the certificate is refused', () => refusals > 0);
+  await writeFile(old.cert, pem);
+  await call;
+
+  await writeFile(old.cert, pem.slice(0, 200));
+  expect(() => new Evermind({ apiKey })).toThrow(/cert.pem: the CA certificates are invalid/);
+  const real = performance.now.bind(performance);
+  vi.spyOn(performance, 'now').mockImplementation(() => real() + 2_000);
+  // Another lane needs another connection.
+  await evermind.release({ key: 'k', uuid: 'u' });
+});
+
+test('a client does not use a connection that only another client trusts', async () => {
+  const { endpoint, cert, evermind } = await listenWithTls('IP:127.0.0.1');
+  await new Evermind({ apiKey, endpoint, ca: await readFile(cert) }).cluster();
+  await expect(evermind.cluster()).rejects.toThrow(/self.signed/);
+});
+
+test('each address of a name is an endpoint, and TLS verifies the name', async () => {
+  const { endpoint, cert: caFile } = await listenWithTls('DNS:locks.test');
+  const silent = createTcpServer().listen(Number(new URL(endpoint).port), '127.0.0.2');
+  onTestFinished(() => void silent.close());
+  resolveTo(['127.0.0.2', '127.0.0.1']);
+  vi.spyOn(Math, 'random').mockReturnValue(0);
+  const options = (name: string) => ({ apiKey, caFile, endpoint: endpoint.replace('127.0.0.1', name) });
+  await new Evermind({ ...options('locks.test'), timeout: 60_000 }).cluster();
+  resolveTo(['127.0.0.1']);
+  await expect(createApiKey({ ...options('other.test'), licenceKey: 'evl_x' })).rejects.toThrow(/altnames/);
+});
+
+test('a name is resolved again after a failure', async () => {
+  const endpoint = (await listen(createServer(empty))).endpoint.replace('127.0.0.1', 'locks.test');
+  const addresses = ['127.0.0.2'];
+  resolveTo(addresses);
+  await new Evermind({
+    apiKey,
+    endpoint,
+    timeout: 60_000,
+    onTrouble: () => addresses.fill('127.0.0.1'),
+  }).cluster();
+});
+
+test('a look-up without a response ends at the time limit', async () => {
+  vi.spyOn(dns, 'lookup').mockImplementation(() => undefined);
+  const evermind = new Evermind({ apiKey, endpoint: 'http://locks.test', timeout: 100 });
+  await expect(evermind.cluster()).rejects.toMatchObject({ code: 'unreachable' });
+});

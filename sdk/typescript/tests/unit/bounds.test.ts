@@ -1,0 +1,96 @@
+import { expect, test, vi } from 'vitest';
+
+import { Evermind } from '@evermind-sh/sdk';
+
+import { batching } from '../harness/batching.ts';
+import { after, faked, healthy } from '../harness/faked.ts';
+
+const endpoint = ['a', 'b', 'c', 'd', 'e'].map((host) => `http://${host}`);
+const keysOf = (count: number) => Array.from({ length: count }, (_, nth) => `k${nth}`);
+
+test('1,000 locks outlast two silent nodes, which get at most four requests each', async () => {
+  const silent = new Set<string>();
+  const { evermind, seen } = batching(
+    (exchange) => {
+      if (exchange.operations[0]?.op === 'extend' && silent.size < 2) silent.add(exchange.host);
+      if (!silent.has(exchange.host)) exchange.answer();
+    },
+    { endpoint },
+  );
+  const locks = await Promise.all(keysOf(1_000).map((key) => evermind.lock(key)));
+  seen.length = 0;
+  await vi.advanceTimersByTimeAsync(11_000);
+  expect(locks.filter(({ signal }) => signal.aborted)).toEqual([]);
+  expect(seen.filter(({ host }) => silent.has(host)).length).toBeLessThanOrEqual(8);
+});
+
+test('a batch reaches five silent nodes as a batch, and its calls end at their time limit', async () => {
+  const { evermind, seen } = batching(undefined, { endpoint });
+  const calls = Promise.allSettled(keysOf(100).map((key) => evermind.tryLock(key)));
+  expect(await after(2_990, calls)).toBe('pending');
+  expect(seen.map(({ operations }) => operations.length)).toEqual(Array(5).fill(100));
+  expect(new Set(seen.map(({ host }) => host)).size).toBe(5);
+  expect(await after(20, calls)).toMatchObject(Array(100).fill({ reason: { code: 'unreachable' } }));
+});
+
+test('a failed batch is retried as a batch, with a backoff that doubles up to a limit', async () => {
+  using random = vi.spyOn(Math, 'random');
+  random.mockReturnValue(0.5);
+  const times: number[] = [];
+  const { evermind } = batching(
+    (exchange) => {
+      times.push(performance.now());
+      exchange.respond(new Response('', { status: 502 }));
+    },
+    { timeout: 30_000 },
+  );
+  await after(4_000, Promise.allSettled(keysOf(50).map((key) => evermind.tryLock(key))));
+  const pauses = times.slice(1).map((time, nth) => time - (times[nth] ?? 0));
+  expect(pauses).toEqual([25, 50, 100, 200, 400, 800, 1_000, 1_000]);
+});
+
+test('idle locks have no periodic timers of their own', async () => {
+  const { evermind } = faked(healthy);
+  await Promise.all(keysOf(100).map((key) => evermind.lock(key)));
+  using timers = vi.spyOn(globalThis, 'setTimeout');
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(timers.mock.calls.length).toBeLessThan(20);
+});
+
+test('a lock whose first extension hangs is returned within the time limit', async () => {
+  const { evermind } = faked((asked) => (asked.path === '/lock/extend' ? 'hang' : healthy(asked)));
+  expect(await after(3_010, evermind.tryLock('k', { lease: 60_000 }))).toMatchObject({ key: 'k' });
+});
+
+test('the release of an adopted lock ends with its call, because its uuid may be used again', async () => {
+  const { evermind, seen } = faked((asked) => (asked.path === '/lock/release' ? 'hang' : healthy(asked)));
+  const lock = await evermind.lock('k', { uuid: 'own', adopt: true });
+  expect(await after(3_010, lock.release())).toBe(false);
+  seen.length = 0;
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(seen).toEqual([]);
+});
+
+test('a second idempotency_mismatch fails the call', async () => {
+  const { evermind, seen } = faked(() => ({ status: 422, code: 'idempotency_mismatch' }));
+  expect(await after(1_000, evermind.lock('k'))).toMatchObject({ code: 'idempotency_mismatch' });
+  expect(seen).toHaveLength(2);
+});
+
+test('a lost session has the last error as its cause', async () => {
+  const { evermind } = faked((asked) =>
+    asked.path === '/v1/sessions' ? healthy(asked) : { status: 503, code: 'no_leader' },
+  );
+  const { signal } = await evermind.session();
+  await vi.advanceTimersByTimeAsync(9_000);
+  expect(signal.reason).toMatchObject({ cause: { code: 'no_leader' } });
+});
+
+test('an invalid setting is rejected by the constructor', () => {
+  const apiKey = 'evk_test';
+  for (const timeout of [0, NaN, Infinity])
+    expect(() => new Evermind({ apiKey, timeout })).toThrow(/^timeout must/);
+  expect(() => new Evermind({ apiKeyFile: '/missing' })).toThrow(/^cannot use \/missing/);
+  expect(() => new Evermind({ apiKey, ca: 'ca.crt' })).toThrow(/PEM/);
+  expect(() => new Evermind({ apiKey, caFile: 'ca.crt', fetch })).toThrow(/no effect on fetch/);
+});
