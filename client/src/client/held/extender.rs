@@ -44,11 +44,16 @@ impl Extender {
     }
 
     /// Returns the first deadline of a grant. Extends the grant first if it arrived late, or after
-    /// a long wait. Fails with [`Error::Lost`] if the deadline has passed.
-    pub(super) async fn confirm(&mut self, mut deadline: Moment) -> Result<Moment, Error> {
+    /// a long wait, until the call's `limit`. Fails with [`Error::Lost`] if the deadline has passed.
+    pub(super) async fn confirm(
+        &mut self,
+        mut deadline: Moment,
+        limit: Moment,
+    ) -> Result<Moment, Error> {
         let mut reason = "no response in time".to_owned();
         if Moment::now() >= due_at(deadline, self.length) {
-            match tokio::time::timeout(self.length.max(FIRST_TIMEOUT_MIN), self.renew()).await {
+            let timeout = self.length.max(FIRST_TIMEOUT_MIN).min(limit.left());
+            match tokio::time::timeout(timeout, self.renew()).await {
                 Ok(Ok(extended)) => deadline = extended,
                 Ok(Err(error)) => match error.to_loss(Some(&self.key)) {
                     Some(loss) => return Err(loss.into()),

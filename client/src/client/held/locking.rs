@@ -11,6 +11,7 @@ use super::lease::Lease;
 use super::release::Persistence;
 use super::{nested, renewal};
 use crate::client::{Client, normalized};
+use crate::clock::Moment;
 use crate::error::Error;
 use crate::holder::new_uuid;
 use crate::response::Response;
@@ -45,8 +46,9 @@ impl Client {
     /// use [`Session::lock`](crate::Session::lock).
     pub async fn lock(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
         let request = as_new_holder(self, leased(request)?)?;
+        let limit = self.limit_of(&request);
         let (holder, grant) = Holder::acquire(self, &request, None).await?;
-        self.guard(&request, &grant, Some(holder)).await
+        self.guard(&request, &grant, Some(holder), limit).await
     }
 
     /// Like [`Client::lock`], but uses the request's uuid as it is, and so takes over a lock that
@@ -62,8 +64,9 @@ impl Client {
             return Err(Error::Request("adopting a lock needs its uuid".to_owned()));
         }
         nested::check(self, &request)?;
+        let limit = self.limit_of(&request);
         let grant = self.send_acquire(&request).await?;
-        self.guard(&request, &grant, None).await
+        self.guard(&request, &grant, None, limit).await
     }
 
     /// Runs `routine` while holding a lock, and then releases the lock. A loss does not cancel the
@@ -85,18 +88,25 @@ impl Client {
         run(self, request, self.lock(request).await?, routine).await
     }
 
+    /// Returns the time limit of an acquire that starts now.
+    fn limit_of(&self, request: &AcquireRequest) -> Moment {
+        let wait = request.wait().duration_max();
+        Moment::now().plus(wait).plus(self.nodes.timeout)
+    }
+
     /// Starts to renew a grant. `holder` is `None` if the uuid is adopted.
     async fn guard(
         &self,
         request: &AcquireRequest,
         grant: &Response<Grant>,
         holder: Option<Holder>,
+        limit: Moment,
     ) -> Result<LockGuard, Error> {
         let length_ms = request.lease_ms.or(grant.value.config.lease);
         let length = Duration::from_millis(length_ms.unwrap_or(grant.value.expires_in_ms));
         let uuid = request.uuid.as_deref().unwrap_or_default();
         let mut extender = Extender::new(self, uuid, length, grant);
-        let deadline = extender.confirm(grant.deadline()).await?;
+        let deadline = extender.confirm(grant.deadline(), limit).await?;
         let key = request.all_keys().first().cloned();
         let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
         let lock = HeldLock::new(request, &grant.value, lease.clone());

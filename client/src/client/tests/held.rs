@@ -163,3 +163,18 @@ fn a_client_is_created_from_the_environment() {
         assert!(matches!(client(wrong), Err(Error::Environment(_))));
     }
 }
+
+#[tokio::test]
+async fn the_extension_of_a_late_grant_ends_with_the_time_limit() {
+    let node = Node::computing(async |seen| {
+        if seen.line.contains("/extend ") {
+            std::future::pending::<()>().await;
+        }
+        (200, LONG_GRANT.to_owned())
+    });
+    let client = client(&[&node.await]).with_timeout(Duration::from_secs(1));
+    // Only 10 min of the lease are left when the grant arrives.
+    let request = AcquireRequest::new("k", LONG * 6).with_wait(Wait::lasting(Duration::ZERO));
+    let ended = tokio::time::timeout(Duration::from_secs(20), client.lock(&request));
+    assert!(ended.await.is_ok());
+}
