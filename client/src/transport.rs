@@ -131,7 +131,7 @@ impl Transport {
     ) -> Result<Request<Full<Bytes>>, TransportError> {
         let mut request = Request::builder()
             .method(call.method.clone())
-            .uri(&call.path)
+            .uri(&*call.path)
             .header(HOST, endpoint.host_header())
             .header(USER_AGENT, &AGENT);
         if let Some(authorization) = &secrets.authorization {
@@ -169,7 +169,7 @@ impl Transport {
         let sent = Moment::now();
         let response = connection.send(request).await?;
         // Any cluster answers a health check, even one that would reject the credentials.
-        let is_health_check = matches!(call.path.as_str(), "/livez" | "/readyz");
+        let is_health_check = matches!(&*call.path, "/livez" | "/readyz");
         if response.status() == StatusCode::UNAUTHORIZED {
             if let Some(authorization) = &self.authorization {
                 authorization.reload();

@@ -75,7 +75,7 @@ impl Client {
     }
 
     pub(super) async fn get_once(&self, endpoint: &Endpoint, path: &str) -> Result<Reply, Error> {
-        self.send_once(endpoint, Call::get(path)).await
+        self.send_once(endpoint, Call::get(path.to_owned())).await
     }
 
     pub(super) async fn send_once(

@@ -1,5 +1,6 @@
 //! A request of the API.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,7 +23,7 @@ pub(crate) enum LaneKind {
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Call {
     pub(crate) method: Method,
-    pub(crate) path: String,
+    pub(crate) path: Cow<'static, str>,
     pub(crate) body: Option<Bytes>,
     /// The `Content-Type` of the body.
     pub(crate) media_type: &'static str,
@@ -47,7 +48,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    pub(crate) fn new(method: Method, path: impl Into<String>) -> Self {
+    pub(crate) fn new(method: Method, path: impl Into<Cow<'static, str>>) -> Self {
         Self {
             method,
             path: path.into(),
@@ -66,7 +67,7 @@ impl Call {
         }
     }
 
-    pub(crate) fn get(path: impl Into<String>) -> Self {
+    pub(crate) fn get(path: impl Into<Cow<'static, str>>) -> Self {
         Self::new(Method::GET, path)
     }
 

@@ -7,6 +7,10 @@ const PREFIX: &str = "$serde_json::private::";
 
 /// Fails if an object key at any depth of `json` starts with [`PREFIX`]. Uses no recursion.
 pub(crate) fn check(json: &[u8]) -> Result<(), String> {
+    // Most responses have neither byte, and searching for a byte is much faster than the scan.
+    if !json.contains(&b'$') && !json.contains(&b'\\') {
+        return Ok(());
+    }
     let mut rest = json;
     while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
         let mut end = start + 1;
