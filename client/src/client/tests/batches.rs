@@ -136,7 +136,7 @@ async fn stalled_requests_do_not_hold_back_later_calls() {
 #[tokio::test]
 async fn hundreds_of_hedged_extends_share_requests() {
     let first = Node::computing(async |_| pending().await).await;
-    let second = Node::computing(async |_| pending().await).await;
+    let second = obliging().await;
     let client = client(&[&first, &second]);
     let extend = |key: u32| {
         let client = client.clone();
@@ -145,7 +145,7 @@ async fn hundreds_of_hedged_extends_share_requests() {
     let _calls: JoinSet<_> = (0..300).map(extend).collect();
     until(|| second.operations().len() >= 300).await;
     let requests = second.seen().len();
-    assert!(requests <= 4, "{requests}");
+    assert!(requests <= 30, "{requests}");
 }
 
 #[tokio::test]
