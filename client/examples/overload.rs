@@ -49,7 +49,7 @@ async fn main() -> Result<(), Failure> {
             "go" => {
                 callers = (0..caller_count)
                     .map(|caller| Arc::clone(&load).call(caller))
-                    .collect()
+                    .collect();
             }
             "stop" => {
                 load.is_stopped.store(true, Ordering::Relaxed);

@@ -68,7 +68,7 @@ impl Driver {
         });
         match routine {
             Some(routine) if is_spawned => {
-                drop(routine.send(Box::pin(async { drop(tokio::spawn(task)) })))
+                drop(routine.send(Box::pin(async { drop(tokio::spawn(task)) })));
             }
             Some(routine) => drop(routine.send(task)),
             None => drop(tokio::spawn(task)),

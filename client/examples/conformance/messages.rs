@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the protocol has them")]
 pub(crate) struct Command {
     pub(crate) id: String,
     pub(crate) op: String,

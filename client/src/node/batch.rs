@@ -19,6 +19,10 @@ pub(super) struct Entry {
     pub(super) caller: oneshot::Sender<Turn>,
 }
 
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the large variant is the usual one"
+)]
 pub(super) enum Turn {
     Batched(Outcome),
     /// No other operation is ready. The call sends a single request in this place of the lane.

@@ -34,6 +34,10 @@ pub(crate) struct Flight {
     pub(crate) retry_at: OnceLock<Moment>,
 }
 
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the large variant is the usual one"
+)]
 pub(crate) enum Outcome {
     Sent(Result<Reply, TransportError>),
     /// A batch has put the acquire in the lock's queue. A single request must continue the wait.
