@@ -144,11 +144,25 @@ impl Model {
         ];
         let due = |ends| self.deadlines.range((ends, 0, 0)..(ends, self.now_ms, 0));
         let ended = kinds.into_iter().flat_map(due);
-        let locks = ended.filter_map(|(_, subject)| match subject {
-            Subject::Lock(resource) => Some(resource),
-            _ => None,
-        });
+        let locks = ended
+            .filter_map(|((ends, ..), subject)| match subject {
+                Subject::Lock(lock) => Some((lock, self.expiries_due(*ends, lock))),
+                _ => None,
+            })
+            .flat_map(|(lock, count)| std::iter::repeat_n(lock, count));
         Overdue::new(locks.chain(self.to_grant.values()), self.revoked.len())
+    }
+
+    /// The number of expiries behind a deadline that has passed. A lock has one deadline for all
+    /// its leases, but each is removed in a turn of its own.
+    fn expiries_due(&self, ends: Ends, lock: &Resource) -> usize {
+        match (ends, self.holding(lock)) {
+            (Ends::Lease | Ends::ContendedLease, Some(holding)) => {
+                let due = holding.ends().filter(|(end_ms, _)| *end_ms < self.now_ms);
+                due.count()
+            }
+            _ => 1,
+        }
     }
 
     /// Returns `true` if an expiry or a grant is due but has not been processed.

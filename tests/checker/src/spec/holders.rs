@@ -40,11 +40,16 @@ impl Holding {
 
     /// The next expiry of a lease or a lock delay, and its token.
     pub(super) fn next_end(&self) -> Option<(u64, u64)> {
+        self.ends().min()
+    }
+
+    /// The expiry of each lease and of a lock delay, and its token.
+    pub(super) fn ends(&self) -> impl Iterator<Item = (u64, u64)> {
         let leases = self.held.values();
         let leases = leases.map(|held| (held.grant.expires_ms, held.grant.token));
         // A lease that belongs to a session lasts as long as the session.
         let own = leases.filter(|(end_ms, _)| *end_ms < u64::MAX);
-        own.chain(self.closed).min()
+        own.chain(self.closed)
     }
 }
 
