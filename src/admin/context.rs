@@ -219,7 +219,7 @@ fn env(name: &Name) -> Result<(), Failure> {
     };
     if context.ca.is_some() {
         say!(
-            "hint: the application also needs the CA: run `evermind context ca {name} > ca.crt`, and set EVERMIND_CA_FILE (for Node.js, NODE_EXTRA_CA_CERTS) to that file"
+            "hint: the application also needs the CA: run `evermind context ca {name} > ca.crt`, and set EVERMIND_CA_FILE to that file"
         );
     }
     let urls = context.urls.join(",");
