@@ -27,7 +27,7 @@ THREADS_MAX = {
     "python": (10, 1),
     "python-asyncio": (0, 1),
     "go": (0, 0),
-    "java": (4, 24),
+    "java": (12, 24),
 }
 # A runtime has threads of its own: for its scheduler, compiler and garbage collector.
 RUNTIME_THREADS = 20 + 2 * os.cpu_count()
