@@ -41,10 +41,13 @@ final class Batch {
     return batch;
   }
 
+  static boolean accepts(Call call) {
+    return !call.isAlone && OPERATIONS.containsKey(call.path);
+  }
+
   /** Adds an attempt if it fits. The first always fits. */
   boolean offer(Attempt attempt) {
-    boolean canShare =
-        allowsSeveral && !attempt.call.isAlone && OPERATIONS.containsKey(attempt.call.path);
+    boolean canShare = allowsSeveral && accepts(attempt.call);
     if (!canShare && !attempts.isEmpty()) {
       return false;
     }

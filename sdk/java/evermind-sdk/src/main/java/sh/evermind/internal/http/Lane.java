@@ -34,6 +34,15 @@ final class Lane implements TimerGroup.Member {
    */
   private static final Duration DETACH_AFTER = Duration.ofMillis(50);
 
+  /**
+   * While this many recent requests are in flight, operations wait and share the next request.
+   * Threads do not call in step, so most batches would otherwise be tiny.
+   */
+  private static final int RECENT_MAX = 2;
+
+  /** A request is recent for this long, so that a stalled request holds nothing back. */
+  private static final Duration RECENT_FOR = Duration.ofMillis(10);
+
   private static final Duration SINGLES_FOR = Duration.ofSeconds(10);
 
   final Endpoint endpoint;
@@ -72,7 +81,7 @@ final class Lane implements TimerGroup.Member {
         return;
       }
     }
-    if (workers.size() < size) {
+    if (workers.size() < size && !isGathering()) {
       Worker worker = new Worker();
       workers.add(worker);
       transport.monitor.offload(worker);
@@ -111,8 +120,20 @@ final class Lane implements TimerGroup.Member {
     closeIdle();
   }
 
+  private boolean isGathering() {
+    int recent = 0;
+    for (Worker worker : workers) {
+      if (worker.exchange != null && !worker.exchange.sent.plus(RECENT_FOR).isPast()) {
+        recent++;
+      }
+    }
+    return recent >= RECENT_MAX
+        && batchesFrom.isPast()
+        && Batch.accepts(queue.iterator().next().call);
+  }
+
   private void dispatchLater() {
-    transport.blockedLanes.add(this, Moment.after(DETACH_AFTER));
+    transport.blockedLanes.add(this, Moment.after(RECENT_FOR));
   }
 
   /** Returns the next request, or null if no attempt may be sent now. */
@@ -160,7 +181,10 @@ final class Lane implements TimerGroup.Member {
     }
 
     private void advance() {
-      exchange = !queue.isEmpty() && workers.contains(this) ? take() : null;
+      exchange = null;
+      if (!queue.isEmpty() && workers.contains(this) && !isGathering()) {
+        exchange = take();
+      }
       if (exchange != null) {
         dispatch();
       } else if (workers.remove(this) && !queue.isEmpty()) {
