@@ -221,3 +221,18 @@ test('10,000 calls that finish out of order during one long wait are all settled
   seen[0]?.answer();
   expect(await wait).toMatchObject([GRANTED]);
 });
+
+test('a wait continues if its request fails before the hedge of its batch is answered', async () => {
+  const { evermind, seen } = batching(undefined, { endpoint: ['http://a', 'http://b'] });
+  const calls = acquire(evermind, ['a', 'b'], { wait: Infinity });
+  await vi.advanceTimersByTimeAsync(1_100);
+  const [first, hedge] = seen.splice(0);
+  first?.answer(() => QUEUED);
+  await turn();
+  for (const single of seen.splice(0)) single.answer(() => failure(503, 'stopping'));
+  await turn();
+  hedge?.answer(() => QUEUED);
+  await turn();
+  seen.forEach(willing);
+  expect(await after(0, calls)).toMatchObject([GRANTED, GRANTED]);
+});

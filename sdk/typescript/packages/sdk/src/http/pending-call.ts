@@ -176,7 +176,7 @@ export class PendingCall implements QueuedCall {
 
   #onQueued({ endpoint }: Flight, wait: Wait): void {
     // A hedged batch reports it twice.
-    if (this.lane === 'waits') return;
+    if (this.lane === 'waits' && this.#attempts.hasTimely) return;
     wait.recordQueued();
     // The node keeps the queue position until the acquire is repeated there as a single request.
     this.#pinned = endpoint;
