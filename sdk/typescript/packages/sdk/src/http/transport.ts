@@ -152,7 +152,7 @@ export class Transport implements Runner {
 
   /**
    * Rejects all calls in progress and all later calls with the code `client_closed`. Releases still
-   * run for at most `timeout`, including those of `drain`, which gets the error of the rejected calls.
+   * run for at most `timeout`, even if `drain` starts them. `drain` gets the error of the calls.
    */
   async close(drain: (reason: EvermindError) => Promise<unknown>): Promise<void> {
     const reason = closed();
