@@ -67,10 +67,12 @@ test.for(VALID)('%j is parsed in pieces of any size', ([input, status, text, isR
 test('an ambiguous or endless response is malformed', () => {
   for (const input of [
     'SSH-2.0\r\n\r\n',
+    'HTTP/1.1 101 Switching Protocols\r\n\r\n',
     `${OK}Content-Length: 1\r\nContent-Length: 2\r\n\r\nab`,
     `${OK}Content-Length: -1\r\n\r\n`,
     `${OK}Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n`,
     `${OK}Transfer-Encoding: gzip, chunked\r\n\r\n`,
+    `${OK}Transfer-Encoding: chunked\xa0\r\n\r\n`,
     `${CHUNKED}0x1\r\n`,
     `${CHUNKED}1\r\nab\r\n`,
     OK + 'x'.repeat(70_000),

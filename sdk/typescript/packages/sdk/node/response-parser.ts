@@ -3,6 +3,8 @@ const HEAD_MAX = 64 * 1024;
 const RESPONSE_MAX = 8 * 1024 * 1024;
 
 const STATUS_LINE = /^HTTP\/1\.[01] [1-5]\d\d[ \r]/;
+/** Stricter than `trim`, which also removes characters that other parsers keep. */
+const CHUNKED = /\r\ntransfer-encoding:[ \t]*chunked *\r\n(?![ \t])/i;
 const CHUNK_HEADER = /^[\da-f]{1,8}[ \t]*(;|$)/i;
 
 type State = 'head' | 'body' | 'untilClose' | 'chunkHeader' | 'chunk' | 'chunkEnd' | 'trailer' | 'complete';
@@ -88,6 +90,8 @@ export class ResponseParser {
   #parseHead(head: string): State {
     if (!STATUS_LINE.test(head)) throw malformed('status line');
     this.status = Number(head.slice(9, 12));
+    // The client never asks for another protocol.
+    if (this.status === 101) throw malformed('status');
     if (this.status < 200) return 'head';
     this.#head = head;
     this.#lowerCaseHead = head.toLowerCase();
@@ -97,7 +101,8 @@ export class ResponseParser {
     const encoding = this.header('transfer-encoding');
     const length = this.header('content-length');
     if (encoding !== undefined) {
-      if (encoding.toLowerCase() !== 'chunked' || length !== undefined) throw malformed('Transfer-Encoding');
+      const isChunked = encoding.toLowerCase() === 'chunked' && CHUNKED.test(head);
+      if (!isChunked || length !== undefined) throw malformed('Transfer-Encoding');
       return 'chunkHeader';
     }
     if (length === undefined) {
