@@ -19,26 +19,25 @@ const dialMax = 10 * time.Second
 // The server closes idle connections after 75 s.
 const idleMax = time.Minute
 
-// abortKey is the context key of a context whose cancellation aborts a dial.
+// abortKey is the context key of the request's own context, whose cancellation net/http hides from
+// a dial.
 type abortKey struct{}
 
 // newPool returns the connections of a lane. There is no proxy, which could read the API key. The
 // dialers turn HTTP/2 off: a hedged request needs its own connection.
-func (t *Transport) newPool(n *node, kind laneKind) *http.Transport {
+func (l *lane) newPool() *http.Transport {
 	pool := &http.Transport{
 		DialContext: func(ctx context.Context, _, target string) (net.Conn, error) {
-			return n.dial(ctx, target, nil)
+			return l.dial(ctx, target, nil)
 		},
-		DialTLSContext: func(ctx context.Context, _, target string) (net.Conn, error) {
-			return t.dialTLS(ctx, n, target)
-		},
+		DialTLSContext:         l.dialTLS,
 		DisableCompression:     true,
-		MaxIdleConnsPerHost:    widths[kind],
+		MaxIdleConnsPerHost:    widths[l.kind],
 		IdleConnTimeout:        idleMax,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
-	if kind != waits {
-		pool.MaxConnsPerHost = widths[kind]
+	if l.kind != waits {
+		pool.MaxConnsPerHost = widths[l.kind]
 	}
 	return pool
 }
@@ -68,33 +67,41 @@ func (t *Transport) PrepareRenewals() {
 	})
 }
 
-func (t *Transport) dialTLS(ctx context.Context, n *node, target string) (net.Conn, error) {
-	config := cmp.Or(t.config.TLS.Clone(), &tls.Config{})
-	config.ServerName, config.NextProtos = cmp.Or(config.ServerName, n.endpoint.host), nil
-	if t.config.RootCAs == nil {
-		return n.dial(ctx, target, config)
+func (l *lane) dialTLS(ctx context.Context, _, target string) (net.Conn, error) {
+	config := cmp.Or(l.t.config.TLS.Clone(), &tls.Config{})
+	config.ServerName, config.NextProtos = cmp.Or(config.ServerName, l.node.endpoint.host), nil
+	if l.t.config.RootCAs == nil {
+		return l.dial(ctx, target, config)
 	}
-	config.RootCAs = t.config.RootCAs.Get()
-	conn, err := n.dial(ctx, target, config)
+	config.RootCAs = l.t.config.RootCAs.Get()
+	conn, err := l.dial(ctx, target, config)
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		if roots := t.config.RootCAs.Reload(); roots != config.RootCAs {
+		if roots := l.t.config.RootCAs.Reload(); roots != config.RootCAs {
 			config = config.Clone()
 			config.RootCAs = roots
-			return n.dial(ctx, target, config)
+			return l.dial(ctx, target, config)
 		}
 	}
 	return conn, err
 }
 
 // dial connects to the node at the port of target, with TLS unless config is nil.
-func (n *node) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
+func (l *lane) dial(ctx context.Context, target string, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
 	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
-		defer context.AfterFunc(abort, cancel)()
+		defer context.AfterFunc(abort, func() {
+			select {
+			case l.spareDials <- struct{}{}:
+				<-ctx.Done()
+				<-l.spareDials
+			default:
+				cancel()
+			}
+		})()
 	}
-	if _, port, err := net.SplitHostPort(target); err == nil && n.address.IsValid() {
-		target = net.JoinHostPort(n.address.Unmap().String(), port)
+	if _, port, err := net.SplitHostPort(target); err == nil && l.node.address.IsValid() {
+		target = net.JoinHostPort(l.node.address.Unmap().String(), port)
 	}
 	if config == nil {
 		return new(net.Dialer).DialContext(ctx, "tcp", target)

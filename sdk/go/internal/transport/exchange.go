@@ -79,13 +79,9 @@ func (f *flight) newRequest(apiKey string) (*http.Request, error) {
 		method = http.MethodPost
 		set("Content-Type", "application/json")
 	}
-	ctx := f.ctx
-	switch f.lane.kind {
-	case renewals:
+	ctx := context.WithValue(f.ctx, abortKey{}, f.ctx)
+	if f.lane.kind == renewals {
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: f.connected})
-	case waits:
-		// net/http lets a dial outlive its request, and this pool has no limit on connections.
-		ctx = context.WithValue(ctx, abortKey{}, ctx)
 	}
 	request, err := http.NewRequestWithContext(ctx, method, f.lane.node.endpoint.url+path, bytes.NewReader(body))
 	if err != nil {

@@ -29,6 +29,9 @@ type lane struct {
 	node *node
 	kind laneKind
 	pool *http.Transport
+	// A semaphore for the dials whose request was closed. Some must continue, or callers with short
+	// deadlines would never connect. If all did, dials that hang would fill the pool.
+	spareDials chan struct{}
 	// The next request closes the idle connections first.
 	needsNewConn atomic.Bool
 

@@ -21,7 +21,8 @@ type node struct {
 func (t *Transport) newNode(e *endpoint, address netip.Addr) *node {
 	n := &node{endpoint: e, address: address}
 	for kind := range laneCount {
-		n.lanes[kind] = &lane{t: t, node: n, kind: kind, pool: t.newPool(n, kind)}
+		l := &lane{t: t, node: n, kind: kind, spareDials: make(chan struct{}, widths[kind]/4)}
+		l.pool, n.lanes[kind] = l.newPool(), l
 	}
 	return n
 }
