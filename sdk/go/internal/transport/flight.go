@@ -92,9 +92,9 @@ func (f *flight) overdue() {
 	}
 	now := clock.Mono()
 	if now >= f.lateAt {
-		if !f.isLate && t.hasSoleNode() && (f.isConnected || f.lane.kind != renewals) {
-			// Behind a load balancer, the idle connections may lead to the same node. Closing them
-			// would also abort the handshake for which a renewal is still waiting.
+		if !f.isLate && (f.isConnected || f.lane.kind != renewals) {
+			// A NAT may have dropped the idle connections too, or a load balancer may lead them to the
+			// same node. Closing them would also abort a handshake for which a renewal is waiting.
 			f.lane.needsNewConn.Store(true)
 		}
 		f.isLate, f.lateAt = true, now+f.hedge
@@ -162,6 +162,9 @@ func (f *flight) judgeNode(replies []Reply) {
 	case replies[0].repeat == batchRefused:
 		f.lane.singlesUntil = clock.Mono() + singlesFor
 	case !failed:
+		if f.isLate {
+			f.lane.needsNewConn.Store(false) // The connection was only slow.
+		}
 		t.markResponsive(n, f.isLate)
 	case f.ctx.Err() == nil:
 		t.markSlow(n)

@@ -105,3 +105,19 @@ func TestNameKeepsAtMost16Addresses(t *testing.T) {
 		t.Errorf("got the nodes %v, and then %v", before, transport.nodes)
 	}
 }
+
+// A NAT that has dropped one connection has probably dropped all, to every node.
+func TestLateRequestRetiresIdleConnections(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	first := transport.current.lanes[general]
+	c := transport.newCall(context.Background(), Call{Path: "/v1/locks", Hedge: time.Hour, Once: true})
+	f := first.newFlight([]*attempt{c.next(nil)}, false)
+	defer f.cancel()
+	f.lateAt = 0
+	if f.overdue(); !first.needsNewConn.Load() {
+		t.Error("the next request would use an idle connection")
+	}
+	if f.judgeNode([]Reply{{Status: http.StatusOK}}); first.needsNewConn.Load() {
+		t.Error("the idle connections are retired although the request was answered")
+	}
+}
