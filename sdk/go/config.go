@@ -42,7 +42,8 @@ type Config struct {
 	TLS *tls.Config
 	// RoundTripper optionally sends all requests, for example through a proxy. It then owns DNS, TLS
 	// and connections, so CAFile and TLS must not be set. It must end a request whose context is done,
-	// and must not limit connections or retry: renewals would wait behind other requests.
+	// and must not limit connections or retry: renewals would wait behind other requests. A request
+	// has the context values of its first call, and may outlive that call.
 	RoundTripper http.RoundTripper
 	// Prefix is added to every key, and removed from the keys in results.
 	Prefix string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http/httptrace"
 	"os"
 	"testing"
 	"time"
@@ -50,4 +51,11 @@ func TestAbandonedHandshakesDoNotFillALane(t *testing.T) {
 	if time.Since(start) >= 10*time.Second {
 		t.Error("the fifth dial waited for the time limit of the first")
 	}
+}
+
+func TestCallersContextDoesNotReachNetHTTP(t *testing.T) {
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { t.Error("net/http has read the caller's context") },
+	})
+	must(connect(t).Acquire(traced, "k"))
 }

@@ -42,7 +42,12 @@ type flight struct {
 func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 	f := &flight{lane: l, attempts: attempts, isBatch: isBatch, sent: clock.Now(), hedge: clock.Never}
 	first, now := attempts[0].call, f.sent.Mono
-	f.ctx, f.cancel = context.WithCancel(context.WithoutCancel(first.ctx))
+	// net/http reads values after the call has returned, when gin has already reused its context.
+	values := context.Background()
+	if l.t.config.RoundTripper != nil {
+		values = context.WithoutCancel(first.ctx)
+	}
+	f.ctx, f.cancel = context.WithCancel(values)
 	l.flights++
 	l.warmUntil = now + dialMax + idleMax
 	for _, a := range attempts {
