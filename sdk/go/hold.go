@@ -20,7 +20,7 @@ type hold struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	keeper  *lease.Keeper // Nil for a session's lock without a maximum hold time.
-	expiry  atomic.Int64  // An upper bound of the lease's end, on the monotonic clock.
+	expiry  atomic.Int64  // The estimated end of the lease in the cluster, on the monotonic clock.
 	renewed atomic.Int64  // The monotonic time at which the last renewal began.
 
 	ended atomic.Bool // Lost, or its release has begun.
@@ -72,8 +72,9 @@ func (h *hold) register(parent context.Context) error {
 
 // renew extends the lease by the time used, so that at most one lease remains.
 func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, error) {
-	h.renewed.Store(int64(clock.Mono()))
-	unused := max(0, time.Duration(h.expiry.Load())-clock.Mono())
+	began := clock.Mono()
+	h.renewed.Store(int64(began))
+	unused := max(0, time.Duration(h.expiry.Load())-began)
 	// The server refuses a remaining lease above 24 h.
 	by := min(h.keeper.Period, day-time.Minute) - unused
 	request := holderBody{Key: h.terms.keys[0], UUID: h.grant.UUID, ExtendBy: max(1, by.Milliseconds())}
@@ -86,7 +87,10 @@ func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, er
 		err = &Error{Code: "grant_ended", Message: "its uuid has another grant"}
 	}
 	if err == nil {
-		h.expiry.Store(int64(clock.Mono() + g.ExpiresIn))
+		// The response only bounds the end. Counting from its arrival would shorten the next lease by
+		// its delay, which is seconds in a busy process.
+		expected := began + unused + fromMs(request.ExtendBy)
+		h.expiry.Store(int64(min(max(expected, began+g.ExpiresIn), clock.Mono()+g.ExpiresIn)))
 	} else if hasEnded(err) {
 		h.expire(err)
 	}

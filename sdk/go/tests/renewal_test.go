@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"encoding/json"
 	"io"
 	"net"
 	"net/http"
@@ -39,4 +40,28 @@ func TestRenewalsAreConnectedBeforeTheyAreDue(t *testing.T) {
 	defer node.Close()
 	defer must(connect(t, at(node.URL)).Lock(ctx, "k", long)).Unlock(ctx)
 	eventually(t, "there is a second connection", func() bool { return connections.Load() >= 2 })
+}
+
+func TestLateResponseDoesNotShortenTheNextLease(t *testing.T) {
+	const delay = 300 * time.Millisecond
+	extensions := make(chan time.Duration, 2)
+	client := connect(t, servedBy(func(w http.ResponseWriter, r *http.Request) {
+		var body struct{ ExtendBy time.Duration }
+		if json.NewDecoder(r.Body).Decode(&body); body.ExtendBy == 0 {
+			// Half of the lease is left, so Lock waits for the first renewal.
+			io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":1800000,"waited":0}`)
+			return
+		}
+		if by := body.ExtendBy * time.Millisecond; by > 20*time.Minute {
+			time.Sleep(delay)
+		} else {
+			extensions <- by
+		}
+		io.WriteString(w, `{"fencingToken":1,"expiresIn":3600000}`)
+	}))
+	defer must(client.Lock(ctx, "k", long)).Unlock(ctx)
+	wallOffset.Add(int64(30 * time.Minute))
+	if by := <-extensions; by < delay {
+		t.Errorf("the second renewal added %v", by)
+	}
 }
