@@ -54,9 +54,6 @@ func (c *Client) acquire(ctx context.Context, t *terms) (g Grant, err error) {
 
 // sendAcquire is one operation, which waits at the server for the time wait.
 func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.Duration) (Grant, error) {
-	if ctx.Err() != nil {
-		return Grant{}, cancelled(ctx)
-	}
 	if t.session == nil { // The locks of a session inherit its owner.
 		t.Owner = cmp.Or(t.Owner, c.owner)
 	}

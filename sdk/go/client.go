@@ -135,18 +135,6 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// pause waits for d. It fails if ctx is done or the client is closed first.
-func (c *Client) pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return cancelled(ctx)
-	case <-c.transport.Draining():
-		return closed()
-	}
-}
-
 // CreateAPIKey creates an API key with the default permissions for a licence, and returns its
 // secret. It ignores config.APIKey. The secret is sent only once, so a request that may have reached
 // the cluster is not repeated: the call then fails with [ErrOutcomeUnknown].

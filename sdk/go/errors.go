@@ -117,10 +117,6 @@ func invalid(format string, args ...any) error {
 	return &Error{Code: "invalid_request", Message: fmt.Sprintf(format, args...)}
 }
 
-func lost(subject string, cause error) error {
-	return &Error{Code: "lock_lost", Message: subject + " was lost", cause: cause}
-}
-
 func closed() error { return &Error{Code: transport.Closed, Message: "the client is closed"} }
 
 func notUnderstood() error {

@@ -152,7 +152,7 @@ func (h *hold) expire(cause error) {
 
 // lose records a loss and returns its error. Only the first cause counts.
 func (h *hold) lose(cause error) error {
-	err := lost("the "+h.grant.String(), cause)
+	var err error = &Error{Code: "lock_lost", Message: "the " + h.grant.String() + " was lost", cause: cause}
 	if h.loss.CompareAndSwap(nil, &err) {
 		h.end(err)
 		h.forget()

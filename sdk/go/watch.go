@@ -233,8 +233,12 @@ func (c *Client) persist(ctx context.Context, attempt func() error) error {
 			return err
 		}
 		c.telemetry.warn("repeating a call", "error", err)
-		if err := c.pause(ctx, time.Second/2+rand.N(time.Second)); err != nil {
-			return err
+		select {
+		case <-time.After(time.Second/2 + rand.N(time.Second)):
+		case <-ctx.Done():
+			return cancelled(ctx)
+		case <-c.transport.Draining():
+			return closed()
 		}
 	}
 }
