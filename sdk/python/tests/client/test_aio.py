@@ -154,3 +154,21 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(
         assert held.remaining()
 
     asyncio.run(main())
+
+
+def test_a_release_after_a_timeout_ends_no_other_grant(client: aio.Client) -> None:
+    lock = client.lock("k", lease=600)
+
+    async def rival() -> None:
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(lock.acquire(), 0)
+        await asyncio.gather(*(client.lock(f"k{number}").acquire() for number in range(20)))
+        await lock.release()
+
+    async def main() -> None:
+        await lock.acquire()
+        with pytest.raises(RuntimeError, match="does not hold"):
+            await asyncio.create_task(rival())
+        assert lock.owned()
+
+    asyncio.run(main())

@@ -128,6 +128,7 @@ class Lock:
         Raises:
             EvermindError: The cluster refused the call, or was unavailable for the whole wait.
         """
+        self._holds.note_acquire(threading.get_ident())
         try:
             self._acquire(wait_of(self._terms, blocking, timeout), block=None)
         except LockNotAcquired as error:
@@ -191,8 +192,6 @@ class Lock:
         runtime, core = self._engine.started()
         caller = threading.get_ident()
         refuse_reentry(core, self._terms, caller)
-        if block is None:
-            self._holds.note_acquire(caller)
         call, held = Acquire(core, self._terms, wait), None
         call.in_block, call.on_lost = block is not None, self._on_lost
         try:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from weakref import WeakSet
 
 from evermind._core.acquire import Acquire
 from evermind._core.core import Core
@@ -23,10 +24,9 @@ H = TypeVar("H")
 # The callers and grants of the enclosing `with` blocks. Only both together prove a re-entry: a new
 # task inherits the context, and a pool's thread may serve another request before a block ends.
 _enclosing: ContextVar[tuple[tuple[object, Grant], ...]] = ContextVar("evermind", default=())
-# The latest calls of `acquire`, as lock objects and callers. A framework that moves a request
+# A caller, and the lock objects whose `acquire` it has called. A framework that moves a request
 # between the threads of a pool gives each step a copy of the context, which forgets them.
-_acquirers: ContextVar[tuple[tuple[object, object], ...]] = ContextVar("evermind", default=())
-_ACQUIRERS_MAX = 16
+_acquirer: ContextVar[tuple[object, WeakSet[object]]] = ContextVar("evermind")
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
@@ -45,7 +45,6 @@ class Holds(Generic[H]):
 
     def __init__(self) -> None:
         self._holds: list[_Hold] = []
-        self._identity = object()
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The grants stay with this process.
@@ -53,7 +52,7 @@ class Holds(Generic[H]):
 
     def note_acquire(self, caller: object) -> None:
         """Record a call of `acquire`, whether or not it will succeed."""
-        _acquirers.set(((self._identity, caller), *_acquirers.get())[:_ACQUIRERS_MAX])
+        _tried_by(caller).add(self)
 
     def add(self, caller: object, block: int | None, grant: Grant, handle: H) -> None:
         """Record a grant. `block` is from `calling_block`, or `None` after `acquire`."""
@@ -83,8 +82,7 @@ class Holds(Generic[H]):
             hold for hold in self._holds[:] if hold.block is not None or not hold.grant.is_returned
         ]
         # A release after a failed acquire, or a second release, must not end another's grant.
-        is_rival = (self._identity, caller) in _acquirers.get()
-        if len(holds) == 1 and holds[0].block is None and not is_rival:
+        if len(holds) == 1 and holds[0].block is None and self not in _tried_by(caller):
             caller = holds[0].caller
         return self.newest(caller)
 
@@ -109,6 +107,14 @@ class Holds(Generic[H]):
             self._holds.remove(hold)
         except ValueError:
             pass
+
+
+def _tried_by(caller: object) -> WeakSet[object]:
+    entry = _acquirer.get(None)
+    if not entry or entry[0] != caller:
+        entry = caller, WeakSet()
+        _acquirer.set(entry)
+    return entry[1]
 
 
 def calling_block() -> int:

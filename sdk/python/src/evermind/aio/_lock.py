@@ -147,7 +147,9 @@ class Lock:
             EvermindError: The cluster refused the call, or was unavailable for the whole wait.
         """
         # The grant belongs to the caller, even if `wait_for` runs the coroutine in another task.
-        return self._try(asyncio.current_task(), wait_of(self._terms, blocking, timeout))
+        caller = asyncio.current_task()
+        self._holds.note_acquire(caller)
+        return self._try(caller, wait_of(self._terms, blocking, timeout))
 
     def release(self, after: Duration = 0) -> Coroutine[Any, Any, None]:
         """Release the calling task's grant, as `HeldLock.release` does.
@@ -210,8 +212,6 @@ class Lock:
     ) -> HeldLock:
         runtime, core = self._engine.started()
         refuse_reentry(core, self._terms, asyncio.current_task())
-        if block is None:
-            self._holds.note_acquire(caller)
         call, held = Acquire(core, self._terms, wait), None
         call.in_block = block is not None
         try:
