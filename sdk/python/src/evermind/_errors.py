@@ -121,6 +121,12 @@ def is_deliberate(cause: BaseException | None) -> bool:
     return cause.code in ("client_closed", "session_closed") or is_deliberate(cause.__cause__)
 
 
+def raise_if_alarm(error: OSError) -> None:
+    """Raise the `TimeoutError` of a signal handler again. The kernel's has an error number."""
+    if isinstance(error, TimeoutError) and error.errno is None:
+        raise error
+
+
 def closed() -> ClientClosed:
     """Create the error of a call on a closed client."""
     return ClientClosed("the client is closed", "client_closed")

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -100,3 +101,35 @@ def test_a_release_that_has_not_begun_is_sent(evermind_client: Client) -> None:
         lock.release()
     interrupted.set()
     eventually(lambda: evermind_client.get("k") is None)
+
+
+@contextmanager
+def signal_after(client: Client, builtin: str, handler: Callable[[], object]) -> Iterator[None]:
+    """Run `handler` once, where Python checks for signals: at the return of a built-in method."""
+
+    def profile(_: object, event: str, function: Any) -> None:
+        if event == "c_return" and function.__qualname__ == builtin:
+            sys.setprofile(None)
+            handler()
+
+    runtime = client._engine.started()[0]
+    eventually(lambda: not (runtime._is_working or runtime._inbox))
+    sys.setprofile(profile)
+    try:
+        yield
+    finally:
+        sys.setprofile(None)
+
+
+@pytest.mark.parametrize("builtin", ["coroutine.send", "socket.send"])
+def test_an_alarm_ends_its_call(evermind_client: Client, builtin: str) -> None:
+    client, alarm = evermind_client, Mock(side_effect=TimeoutError)
+    core = client._engine.started()[1]
+    # A call that the background thread has taken over is not interrupted.
+    while not alarm.called:
+        try:
+            with signal_after(client, builtin, alarm):
+                client.get("k")
+            assert not alarm.called
+        except TimeoutError:
+            eventually(lambda: not core.transport._requests)

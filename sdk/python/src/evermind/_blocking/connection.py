@@ -6,6 +6,7 @@ import os
 import ssl
 from collections.abc import Callable
 
+from evermind._errors import raise_if_alarm
 from evermind._runtime import forks
 from evermind._runtime.connection import Connection, Target
 
@@ -49,6 +50,7 @@ class SocketConnection(Connection):
         try:
             self._socket.recv(1)
         except OSError as error:
+            raise_if_alarm(error)
             return not isinstance(error, BlockingIOError)
         return True
 
@@ -64,6 +66,7 @@ class SocketConnection(Connection):
         except BlockingIOError:
             pass
         except OSError as error:
+            raise_if_alarm(error)
             self._fail(error)
 
     def give_back(self) -> None:

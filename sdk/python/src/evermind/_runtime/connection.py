@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 
+from evermind._errors import raise_if_alarm
 from evermind._runtime.parser import Response, ResponseParser
 
 Done: TypeAlias = Callable[[Response | Exception], None]
@@ -54,6 +55,7 @@ class Connection(ABC):
         try:
             self._write(request)
         except OSError as error:
+            raise_if_alarm(error)
             self._fail(error)
 
     def close(self) -> None:

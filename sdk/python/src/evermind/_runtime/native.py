@@ -13,6 +13,8 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from evermind._errors import raise_if_alarm
+
 
 def green_library() -> str | None:
     """Return the name of the library that has patched the standard library, if any."""
@@ -78,8 +80,10 @@ class WakeupSocket:
 
     def set(self) -> None:
         """Make the descriptor readable."""
-        with contextlib.suppress(OSError):
+        try:
             self._writer.send(b"\0")
+        except OSError as error:
+            raise_if_alarm(error)
 
     def clear(self) -> None:
         """Undo `set`."""

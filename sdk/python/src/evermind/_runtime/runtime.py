@@ -95,6 +95,8 @@ class Runtime(ABC):
         except StopIteration as stop:
             task.result = stop.value
         except BaseException as failure:
+            # A signal handler may have raised just after the coroutine was suspended.
+            task.steps.close()
             task.error = self.refusal() if isinstance(failure, Cancelled) else failure
         else:
             waiter.resume = partial(self._ready.setdefault, task)
