@@ -133,3 +133,28 @@ def test_an_alarm_ends_its_call(evermind_client: Client, builtin: str) -> None:
             assert not alarm.called
         except TimeoutError:
             eventually(lambda: not core.transport._requests)
+
+
+def test_a_signal_handler_releases_as_a_call_begins(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    lock.acquire()
+    held = lock.held
+
+    def handle() -> None:
+        held._runtime.post(bool)
+        held.release()
+
+    while held.remaining():
+        with signal_after(evermind_client, "RLock.acquire", handle):
+            evermind_client.get("k")
+
+
+def test_a_finalizer_releases_on_a_starting_thread(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    lock.acquire()
+    held = lock.held
+    monkeypatch.setattr(threading.Thread, "_set_native_id", lambda _: held.release())
+    held._runtime.post(lambda: held._runtime.call_back(bool))
+    eventually(lambda: not held.remaining())

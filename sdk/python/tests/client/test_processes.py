@@ -172,3 +172,19 @@ def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> 
     """
     # Python hides these by default, and reports the loop itself.
     run_code(evermind_cluster, code, "-Wignore::ResourceWarning")
+
+
+def test_a_first_call_during_the_exit_fails(evermind_cluster: DevCluster) -> None:
+    code = """
+        import evermind
+
+        class Job:
+            def __del__(self):
+                try:
+                    evermind.Client().get("k")
+                except evermind.ClientClosed:
+                    print("closed")
+
+        job = Job()
+    """
+    assert run_code(evermind_cluster, code) == "closed\n"

@@ -2,6 +2,7 @@
 
 import atexit
 import os
+import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -61,6 +62,9 @@ class Engine:
         return self._mutexes.setdefault(os.getpid(), threading.RLock())
 
     def _start(self) -> None:
+        # `Thread.start` would never return.
+        if sys.is_finalizing():
+            raise closed()
         if self._running and self._running[1].is_inherited:
             forks.disown(self._running)
         runtime = ThreadRuntime()

@@ -22,7 +22,7 @@ from evermind._blocking.callbacks import Callbacks
 from evermind._blocking.connection import SocketConnection
 from evermind._blocking.waiting import PolledEvent, new_latch, wait_for_socket
 from evermind._runtime.connection import Connection, Target
-from evermind._runtime.native import Poller, WakeupSocket, start_thread
+from evermind._runtime.native import Poller, WakeupSocket, is_starting, start_thread
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Steps, Task
 from evermind._time import now
@@ -117,7 +117,10 @@ class ThreadRuntime(Runtime):
             self._reports.join(_JOIN_MAX)
 
     def _is_reentered(self) -> bool:
-        return threading.get_ident() in (self._holder, self._ident)
+        if threading.get_ident() in (self._holder, self._ident) or is_starting():
+            return True
+        # A signal handler can run between taking the mutex and recording its holder.
+        return self._holder is None and self._mutex._is_owned()  # type: ignore[attr-defined]
 
     def _nap(self) -> float:
         return max(_NAP_MIN, (len(self.tasks) + len(self._inbox)) / _WAKES_PER_SECOND)

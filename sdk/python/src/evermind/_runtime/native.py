@@ -15,6 +15,8 @@ from typing import Any
 
 from evermind._errors import raise_if_alarm
 
+_starting: set[threading.Thread] = set()
+
 
 def green_library() -> str | None:
     """Return the name of the library that has patched the standard library, if any."""
@@ -41,8 +43,20 @@ def start_thread(name: str, target: Callable[[], object]) -> threading.Thread | 
         original("_thread", "start_new_thread")(target, ())
         return None
     thread = threading.Thread(target=target, name=name, daemon=True)
-    thread.start()
+    try:
+        _starting.add(thread)
+        thread.start()
+    finally:
+        _starting.discard(thread)
     return thread
+
+
+def is_starting() -> bool:
+    """Return `True` in a finalizer that runs on a new thread while the core waits for its start."""
+    return bool(_starting) and any(
+        thread.ident == threading.get_ident() and not thread.is_alive()
+        for thread in _starting.copy()
+    )
 
 
 class Poller:
