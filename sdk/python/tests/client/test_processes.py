@@ -188,3 +188,14 @@ def test_a_first_call_during_the_exit_fails(evermind_cluster: DevCluster) -> Non
         job = Job()
     """
     assert run_code(evermind_cluster, code) == "closed\n"
+
+
+def test_a_closed_client_has_no_descriptor(evermind_cluster: DevCluster) -> None:
+    code = """
+        import os, evermind
+        before = os.listdir("/dev/fd")
+        with evermind.Client() as client:
+            client.get("k")
+        assert os.listdir("/dev/fd") == before
+    """
+    run_code(evermind_cluster, code)

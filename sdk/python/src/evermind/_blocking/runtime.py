@@ -54,7 +54,7 @@ class ThreadRuntime(Runtime):
         self._is_working = False
         self._inbox: deque[Callable[[], object]] = deque()
         self._poller = Poller()
-        self._wakeup = WakeupSocket()
+        self._wakeup: WakeupSocket | None = WakeupSocket()
         self._sleeps_until = -math.inf
         self._watched: set[SocketConnection] = set()
         self._lent: dict[Task[Any], SocketConnection] = {}
@@ -93,7 +93,7 @@ class ThreadRuntime(Runtime):
             self.post(partial(self._cancel, task))
             self._hand_over(task)
             # The exception may have interrupted `_wake`.
-            self._wakeup.set()
+            self._wake(force=True)
             raise
         return task.outcome()
 
@@ -193,10 +193,10 @@ class ThreadRuntime(Runtime):
                 self._watched.add(connection)
         self._lent.pop(task, None)
 
-    def _wake(self) -> None:
-        if self._sleeps_until > -math.inf:
+    def _wake(self, force: bool = False) -> None:
+        if (force or self._sleeps_until > -math.inf) and (wakeup := self._wakeup):
             self._sleeps_until = -math.inf
-            self._wakeup.set()
+            wakeup.set()
 
     def _run(self) -> None:
         self._ident = threading.get_ident()
@@ -213,7 +213,8 @@ class ThreadRuntime(Runtime):
                 self._run_inbox()
                 self._shut_down()
         finally:
-            self._ident = None
+            # The runtime is in a cycle, so its descriptors would wait for the garbage collector.
+            self._ident = self._wakeup = None
             self._ended.set()
 
     def _work(self, ready: list[SocketConnection]) -> dict[int, SocketConnection]:
@@ -235,6 +236,7 @@ class ThreadRuntime(Runtime):
             self._inbox.popleft()()
 
     def _sleep(self, watched: dict[int, SocketConnection]) -> list[SocketConnection]:
+        assert self._wakeup
         descriptors = {descriptor: each.is_writing for descriptor, each in watched.items()}
         descriptors[self._wakeup.descriptor] = False
         timeout = 0 if self._inbox else max(0, self._sleeps_until - now())
