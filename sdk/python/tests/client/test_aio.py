@@ -172,3 +172,15 @@ def test_a_release_after_a_timeout_ends_no_other_grant(client: aio.Client) -> No
         assert lock.owned()
 
     asyncio.run(main())
+
+
+def test_cancelling_all_tasks_twice_still_releases(
+    client: aio.Client, evermind_client: evermind.Client
+) -> None:
+    async def main() -> None:
+        await client.lock("k", lease=600).acquire()
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            task.cancel()
+
+    asyncio.run(main())
+    eventually(lambda: evermind_client.get("k") is None)

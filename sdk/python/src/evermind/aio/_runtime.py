@@ -131,14 +131,14 @@ class LoopRuntime(Runtime):
         self._alarm_at = math.inf
 
     async def _supervise(self) -> None:
-        try:
-            await self._ended.wait()
-        except asyncio.CancelledError:
-            if self.pid != os.getpid():
-                raise
-            # `asyncio.run` is ending, and waits for this task.
-            self.run(self.on_loop_end)
-            await self._ended.wait()
+        while not self._ended.is_set():
+            try:
+                await self._ended.wait()
+            except asyncio.CancelledError:
+                if self.pid != os.getpid():
+                    raise
+                # `asyncio.run` is ending, and waits for this task, for at most `timeout`.
+                self.run(self.on_loop_end)
         await asyncio.gather(*self._openings, return_exceptions=True)
         # Transports close their sockets in the next iteration of the loop.
         await asyncio.sleep(0)
