@@ -15,6 +15,7 @@ from billiard.exceptions import WorkerLostError
 from celery import Celery
 
 import evermind
+from evermind.integrations.celery import LockedTask
 from evermind.testing import DevCluster
 
 T = TypeVar("T")
@@ -152,3 +153,14 @@ def test_the_example_runs_once_in_celery_and_cron(
     assert task("apex") is None
     assert task("zenith") == "sent the report to zenith"
     assert cron("zenith") == "skipped\n"
+
+
+def test_a_run_ends_the_reservation_of_a_tuple(evermind_client: evermind.Client) -> None:
+    def sync(ids: list[int]) -> None:
+        pass
+
+    with Celery(set_as_current=False, broker="memory://") as app:
+        options = {"lock_client": evermind_client, "lock_key": "{ids}", "shared": False}
+        task = app.task(base=LockedTask, **options)(sync)
+        for _ in range(2):
+            task.apply([[1, 2]], task_id=task.delay((1, 2)).id, throw=True)

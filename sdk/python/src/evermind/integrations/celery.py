@@ -113,6 +113,11 @@ class LockedTask(celery.Task):  # type: ignore[misc]
     def _key(self, args: Any, kwargs: Any) -> str:
         signature, args, kwargs = inspect.signature(self.run), args or (), kwargs or {}
         if self.lock_key is not None:
+            if self.serializer == "json":
+                # The worker must get the same key, although it gets a tuple as a list.
+                # The arguments of a direct call need not be serializable.
+                with contextlib.suppress(TypeError):
+                    args, kwargs = json.loads(json.dumps([args, kwargs]))
             return _formatter(self.lock_key, signature)(*args, **kwargs)
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
