@@ -14,7 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from evermind import Client, Lock
+from evermind import Client, Lock, Unavailable
 
 from .support import PATIENCE, eventually, waiting
 
@@ -158,3 +158,15 @@ def test_a_finalizer_releases_on_a_starting_thread(
     monkeypatch.setattr(threading.Thread, "_set_native_id", lambda _: held.release())
     held._runtime.post(lambda: held._runtime.call_back(bool))
     eventually(lambda: not held.remaining())
+
+
+def test_the_timer_of_an_interrupted_request_is_harmless(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, interrupt = evermind_client, Mock(side_effect=KeyboardInterrupt)
+    runtime, core = client._engine.started()
+    monkeypatch.setattr("evermind._http.exchange._SILENCE_MAX", 0.1)
+    while not interrupt.called:
+        with suppress(KeyboardInterrupt, Unavailable), signal_after(client, "heappush", interrupt):
+            client.get("k")
+    runtime.call(core.transport.pause(0.1))

@@ -62,7 +62,7 @@ class Engine:
         return self._mutexes.setdefault(os.getpid(), threading.RLock())
 
     def _start(self) -> None:
-        # `Thread.start` would never return.
+        # Neither imports nor new threads work any more.
         if sys.is_finalizing():
             raise closed()
         if self._running and self._running[1].is_inherited:

@@ -10,6 +10,7 @@ from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.pool import Pool
 from evermind._runtime.parser import Response
+from evermind._runtime.timers import Timer
 from evermind._time import now
 
 # A request that cannot be waiting at its node is closed after this many seconds.
@@ -32,6 +33,8 @@ class Exchange:
     """A single request or a batch. Each of its attempts gets an outcome of its own."""
 
     _is_marked = False
+    _timer: Timer | None = None
+    """`None` if a signal handler has raised in `__init__`. The timer may fire nevertheless."""
     _failure: tuple[float, float] | None = None
 
     def __init__(self, lane: _Lane, attempts: list[Attempt]) -> None:
@@ -98,7 +101,8 @@ class Exchange:
     def _finish(self) -> list[Attempt]:
         attempts, self._attempts, self.wanted = self._attempts, [], 0
         self._lane.finish(self)
-        self._timer.cancel()
+        if self._timer:
+            self._timer.cancel()
         return attempts
 
     def _receive(self, outcome: Response | Exception) -> None:
