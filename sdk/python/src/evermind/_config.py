@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
+from evermind._secrets import redact
 from evermind._setting import FileSetting
 from evermind._telemetry import Telemetry
 from evermind._time import DAY, Duration, seconds
@@ -18,6 +19,9 @@ FilePath: TypeAlias = str | os.PathLike[str] | None
 _DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
 _OWNER_MAX = 128
 _API_KEY_MAX = 4096
+# The form of the API keys that the cluster generates.
+_GENERATED_PREFIX = "evk_"
+_GENERATED_LENGTH = 62
 
 
 class Config:
@@ -73,7 +77,9 @@ class ClientConfig(Config):
             try:
                 self._api_key = FileSetting(_load_api_key, api_key_file)
             except (OSError, ValueError) as error:
-                raise ValueError(f"cannot load the API key file {api_key_file}: {error}") from error
+                # The key itself may have been given as the path.
+                message = redact(f"cannot load the API key file {api_key_file}: {error}", "")
+                raise ValueError(message) from None
         else:
             self._api_key = _check_api_key(api_key)
         if not isinstance(prefix, str):
@@ -105,13 +111,17 @@ def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") 
     return whole
 
 
-def _load_ca(path: str | None) -> ssl.SSLContext:
+def _load_ca(path: str | None, _previous: object = None) -> ssl.SSLContext:
     return ssl.create_default_context(cafile=path)
 
 
-def _load_api_key(path: str) -> str:
+def _load_api_key(path: str, previous: str = "") -> str:
     with open(path, encoding="latin-1") as file:
-        return _check_api_key(file.read(_API_KEY_MAX).strip())
+        api_key = _check_api_key(file.read(_API_KEY_MAX).strip())
+    is_short = len(api_key) < _GENERATED_LENGTH == len(previous)
+    if is_short and _GENERATED_PREFIX.startswith(api_key[: len(_GENERATED_PREFIX)]):
+        raise ValueError("the file is only partly written")
+    return api_key
 
 
 def _check_api_key(api_key: object) -> str:

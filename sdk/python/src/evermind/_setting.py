@@ -13,9 +13,9 @@ _CHECK_EVERY = 1.0
 
 
 class FileSetting(Generic[T]):
-    """The result of `load(path)`. Once it has a value, a missing or malformed file is ignored."""
+    """The result of `load(path)`, and later of `load(path, previous)` unless that fails."""
 
-    def __init__(self, load: Callable[[Any], T], path: str | os.PathLike[str] | None) -> None:
+    def __init__(self, load: Callable[..., T], path: str | os.PathLike[str] | None) -> None:
         self._load = load
         self._path = os.path.abspath(path) if path else None
         self._checked = now()
@@ -30,8 +30,9 @@ class FileSetting(Generic[T]):
         if self._path and (refresh or now() - self._checked >= _CHECK_EVERY):
             self._checked = now()
             with contextlib.suppress(OSError, ValueError):
-                if (version := self._stat()) != self._version:
-                    self._value, self._version = self._load(self._path), version
+                # Opening a pipe again would block, and with it the signal of a loss.
+                if (version := self._stat()) != self._version and os.path.isfile(self._path):
+                    self._value, self._version = self._load(self._path, self._value), version
         return self._value
 
     def _stat(self) -> tuple[int, ...]:

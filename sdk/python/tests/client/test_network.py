@@ -1,4 +1,5 @@
 import asyncio
+import os
 import shutil
 import socket
 import threading
@@ -151,3 +152,19 @@ def test_a_response_arrives_byte_by_byte(data: bytes, keeps_alive: bool) -> None
     response = next(filter(None, map(parser.feed, pieces)))
     assert (response.status, response.body, parser.keeps_alive) == (200, b"{}", keeps_alive)
     assert len(response.headers) == data.count(b": ")
+
+
+def test_a_partial_key_and_a_pipe_keep_the_api_key(secure: DevCluster, tmp_path: Path) -> None:
+    path = tmp_path / "key"
+    path.write_text(secure.api_key)
+    config = evermind.Client(api_key_file=path)._engine.config
+    path.write_text(secure.api_key[:30])
+    assert config.api_key(refresh=True) == secure.api_key
+    path.unlink()
+    os.mkfifo(path)
+    assert config.api_key(refresh=True) == secure.api_key
+
+
+def test_an_api_key_given_as_its_file_is_redacted(secure: DevCluster) -> None:
+    with pytest.raises(ValueError, match="redacted"):
+        evermind.Client(api_key_file=secure.api_key)

@@ -15,9 +15,9 @@ from evermind._errors import (
 )
 from evermind._http.node import Node
 from evermind._http.request import Request
-from evermind._http.secrets import redact
 from evermind._runtime.connection import NotSent
 from evermind._runtime.parser import Response
+from evermind._secrets import redact
 from evermind._time import now
 
 _EXPIRED = ("client_expired", "operation_stale", "idempotency_mismatch")
