@@ -168,3 +168,9 @@ def test_a_partial_key_and_a_pipe_keep_the_api_key(secure: DevCluster, tmp_path:
 def test_an_api_key_given_as_its_file_is_redacted(secure: DevCluster) -> None:
     with pytest.raises(ValueError, match="redacted"):
         evermind.Client(api_key_file=secure.api_key)
+
+
+def test_http_at_a_tls_port_has_a_hint(secure: DevCluster) -> None:
+    client = evermind.Client(secure.endpoints[0].replace("https:", "http:"), api_key="k")
+    with client, pytest.raises(evermind.EvermindError, match="use https://"):
+        client.get("k")

@@ -107,6 +107,8 @@ class Attempt:
             body = {} if outcome.status == 204 else parse(outcome.body)
             delay = outcome.headers.get(b"retry-after", b"")[:9]
             self.answer(outcome.status, body, int(delay) if delay.isdigit() else None)
+            if self.error and self.is_foreign and b"This port uses TLS" in outcome.body:
+                self.error.args = (f"{self.error}; hint: the port uses TLS, so use https://",)
 
     def answer(self, status: int, body: object, retry_after: float | None) -> None:
         """Take a parsed response."""
@@ -115,6 +117,8 @@ class Attempt:
                 problem = redact(body, self.api_key)
                 code = problem["code"]
                 message = str(problem.get("message") or problem.get("detail") or code)
+                # A line break could forge a log record.
+                message = message if message.isprintable() else repr(message)
                 if code == "wrong_cluster":
                     message += _CLUSTER_HINT
                 self._finish(class_of(code)(message, code, status, problem, retry_after))
@@ -223,6 +227,6 @@ def numbers(result: dict[str, Any], *names: str) -> list[int]:
     """Return these integer fields of a response, or raise if one is missing."""
     values: list[Any] = [result.get(name) for name in names]
     for value in values:
-        if type(value) is not int:
+        if type(value) is not int or not 0 <= value < 2**64:
             raise not_understood()
     return values
