@@ -170,3 +170,14 @@ def test_the_timer_of_an_interrupted_request_is_harmless(
         with suppress(KeyboardInterrupt, Unavailable), signal_after(client, "heappush", interrupt):
             client.get("k")
     runtime.call(core.transport.pause(0.1))
+
+
+def test_an_acquire_after_an_interrupted_release_is_no_reentry(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    with monkeypatch.context() as patch, suppress(KeyboardInterrupt), lock as held:
+        patch.setattr(held._grant, "release", Mock(side_effect=KeyboardInterrupt))
+        # The background thread has not begun the release yet.
+        patch.setattr(held._grant, "discard", Mock())
+    assert not lock.acquire(blocking=False)

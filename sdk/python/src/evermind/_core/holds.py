@@ -100,6 +100,7 @@ class Holds(Generic[H]):
         """Remove the grant of a block that has ended."""
         for hold in self._holds[:]:
             if hold.handle is handle:
+                hold.grant.is_returned = True
                 self._remove(hold)
 
     def _remove(self, hold: _Hold) -> None:
@@ -144,7 +145,8 @@ def refuse_reentry(core: Core, terms: Terms, caller: object) -> None:
     asked = terms.body
     permits = asked.get("permits", 1)
     for holder, grant in _enclosing.get():
-        if holder != caller:
+        # An interrupted release continues in the background.
+        if holder != caller or grant.is_returned:
             continue
         if not grant.is_held or grant.core is not core or set(grant.keys).isdisjoint(terms.keys):
             continue
