@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind/internal/reload"
+	"evermind.sh/evermind/internal/transport"
 )
 
 const defaultTimeout = 3 * time.Second
@@ -94,7 +95,7 @@ func (c Config) apiKey() (*reload.Value[string], error) {
 		key, path = strings.TrimSpace(os.Getenv("EVERMIND_API_KEY")), os.Getenv("EVERMIND_API_KEY_FILE")
 	}
 	if key == "" && path != "" {
-		return load("API key", path, parseAPIKey)
+		return load("API key", path, apiKeyParser())
 	}
 	if key == "" || !isVisibleASCII(key) {
 		return nil, invalid("the API key is missing or malformed; set Config.APIKey, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
@@ -113,18 +114,32 @@ func (c Config) rootCAs() (*reload.Value[*x509.CertPool], error) {
 
 func load[T any](name, path string, parse func([]byte) (T, error)) (*reload.Value[T], error) {
 	value, err := reload.File(path, parse)
+	if err != nil && transport.HasSecret(path) {
+		return nil, invalid("the path of the %s file looks like a secret; put a key into EVERMIND_API_KEY", name)
+	}
 	if err != nil {
 		return nil, &Error{Code: "invalid_request", Message: "cannot use the " + name + " file " + path, cause: err}
 	}
 	return value, nil
 }
 
-func parseAPIKey(content []byte) (string, error) {
-	key := string(bytes.TrimSpace(content))
-	if key == "" || !isVisibleASCII(key) {
-		return "", errors.New("it must contain one API key and nothing else")
+// apiKeyParser returns a parser for the successive contents of one file.
+func apiKeyParser() func([]byte) (string, error) {
+	var current string
+	return func(content []byte) (string, error) {
+		key := string(bytes.TrimSpace(content))
+		if key == "" || !isVisibleASCII(key) {
+			return "", errors.New("it must contain one API key and nothing else")
+		}
+		// Generated keys have one prefix and one length.
+		const prefix, length = "evk_", 62
+		isPartial := len(key) < length && (strings.HasPrefix(key, prefix) || strings.HasPrefix(prefix, key))
+		if isPartial && len(current) == length {
+			return "", errors.New("it is half-written")
+		}
+		current = key
+		return key, nil
 	}
-	return key, nil
 }
 
 func parseCAs(content []byte) (*x509.CertPool, error) {

@@ -30,6 +30,11 @@ func TestTLS(t *testing.T) {
 	t.Setenv("EVERMIND_CA_FILE", secure.Config.CAFile)
 	must(connect(t, withoutCA).Acquire(ctx, "from the variable"))
 
+	insecure := strings.Replace(secure.Config.Endpoints[0], "https:", "http:", 1)
+	if err := errorOf(connect(t, at(insecure)).Get(ctx, "k")); !strings.Contains(fmt.Sprint(err), "use https://") {
+		t.Errorf("got %v", err)
+	}
+
 	// An untrusted certificate is not retried for 30 s.
 	t.Setenv("EVERMIND_CA_FILE", "")
 	soon, cancel := context.WithTimeout(ctx, 20*time.Second)

@@ -87,6 +87,9 @@ func parseReply(status int, body []byte, retryAfterSeconds int) Reply {
 	case json.Unmarshal(body, &problem) != nil || problem.Code == "":
 		r.Code, r.foreign = fmt.Sprintf("http_%d", status), true
 		r.Message = fmt.Sprintf("HTTP %d without an Evermind error", status)
+		if bytes.HasPrefix(body, []byte("This port uses TLS")) {
+			r.Message += "; hint: the port uses TLS, so use https://"
+		}
 	default:
 		r.Code, r.Message, r.RequestID = problem.Code, problem.Message, problem.RequestID
 		if r.Code == "wrong_cluster" {

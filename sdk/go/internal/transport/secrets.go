@@ -13,6 +13,9 @@ const secretMin = 16
 // secretForm matches API keys, licence keys and session ids.
 var secretForm = regexp.MustCompile(`ev[kls]_[0-9A-Za-z]{16,}`)
 
+// HasSecret returns true if a part of text has the form of a secret.
+func HasSecret(text string) bool { return secretForm.MatchString(text) }
+
 // redact removes secrets from a failure. A proxy or another server may repeat the request in its
 // response, and net/http quotes a malformed response.
 func (r *Reply) redact(apiKey string) {
