@@ -21,6 +21,9 @@ import (
 // attempts fit into the default lease.
 const pollWindow = 3 * time.Second
 
+// The least duration of a poll that makes no progress.
+const idlePollMin = 100 * time.Millisecond
+
 // EventType is the kind of an [Event]. The server has more types than these constants.
 type EventType string
 
@@ -149,11 +152,15 @@ func (w *watcher) poll(ctx context.Context) ([]Event, error) {
 		Events []Event
 		Cursor string
 	}
+	began := time.Now()
 	if err := w.read(ctx, call, &page); err != nil {
 		return nil, err
 	}
 	if page.Cursor == "" {
 		return nil, notUnderstood()
+	}
+	if page.Cursor == w.cursor { // A cache may repeat one response at once.
+		time.Sleep(idlePollMin - time.Since(began))
 	}
 	w.cursor = page.Cursor
 	return page.Events, nil

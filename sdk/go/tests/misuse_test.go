@@ -1,11 +1,14 @@
 package tests
 
 import (
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"evermind.sh/evermind"
 )
@@ -28,5 +31,22 @@ func TestAPIKeyAsAPathIsNotPrinted(t *testing.T) {
 	_, err := evermind.New(evermind.Config{APIKeyFile: server.Config.APIKey})
 	if err == nil || strings.Contains(err.Error(), server.Config.APIKey) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestWatcherPausesWithoutProgress(t *testing.T) {
+	t.Parallel()
+	var polls atomic.Int64
+	client := connect(t, servedBy(func(w http.ResponseWriter, _ *http.Request) {
+		if polls.Add(1) > 3 {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		io.WriteString(w, `{"cursor":"same"}`)
+	}))
+	start := time.Now()
+	for range client.Watch(ctx, evermind.WatchOptions{}) {
+		if took := time.Since(start); took < 200*time.Millisecond {
+			t.Errorf("two polls without progress took %v", took)
+		}
 	}
 }
