@@ -94,3 +94,18 @@ test('an invalid setting is rejected by the constructor', () => {
   expect(() => new Evermind({ apiKey, ca: 'ca.crt' })).toThrow(/PEM/);
   expect(() => new Evermind({ apiKey, caFile: 'ca.crt', fetch })).toThrow(/no effect on fetch/);
 });
+
+test('a repeated clean-up keeps the client id of its acquire, even if that is full', async () => {
+  const { evermind, seen } = faked(({ fields }) =>
+    fields['key'] === 'held' ? { status: 423, code: 'lock_held' } : 'hang',
+  );
+  await after(6_100, evermind.tryLock('k'));
+  for (const key of keysOf(16)) {
+    await after(0, evermind.tryLock('held'));
+    await after(0, evermind.tryLock(key));
+  }
+  const client = seen[0]?.headers['Evermind-Client'];
+  seen.length = 0;
+  await vi.advanceTimersByTimeAsync(500);
+  expect(seen).toMatchObject([{ path: '/lock/release', headers: { 'Evermind-Client': client } }]);
+});

@@ -109,6 +109,7 @@ export async function acquire(
     // One key is enough to release a multi-key grant.
     const key = firstKey(body);
     if (ours && unsure && affinity.wasSent) {
+      affinity.isCleanUp = true;
       // The end of another client's session is not known here.
       const lease = body.session == null ? Math.min(body.lease ?? LEASE, LEASE_MAX) : LEASE_MAX;
       const cleanUp = {

@@ -20,9 +20,11 @@ export class Counter {
   heard: Moment = moment();
 }
 
-/** Makes consecutive calls use the same client id, unless other calls have filled it in between. */
+/** Makes consecutive calls use the same client id, if it has room or the call is a clean-up. */
 export interface Affinity {
   counter?: Counter | undefined;
+  /** True once the calls are clean-ups, which settle their acquire only under its client id. */
+  isCleanUp?: boolean;
   /** True if a request of a finished call may have reached a server. */
   wasSent: boolean;
   /** True if such a request may have taken effect, whatever the call's last response was. */
@@ -66,7 +68,7 @@ export class Operation {
   }
 
   #choose(last?: Counter): Counter {
-    if (last && last.inFlight.size + this.#count <= IN_FLIGHT_MAX) return last;
+    if (last && (this.#affinity.isCleanUp || last.inFlight.size + this.#count <= IN_FLIGHT_MAX)) return last;
     for (const counter of this.#counters) {
       // The monotonic clock stops while the machine sleeps, so the wall clock counts too.
       if (counter.inFlight.size === 0 && left(counter.heard) < -SILENCE_MAX) {
@@ -100,8 +102,10 @@ export class Operation {
     // Every number between two operations in flight, or after the last, is finished.
     let settled = '';
     let before = Infinity;
+    let ranges = 0;
     for (const sequence of [...inFlight, next]) {
-      if (before + 1 < sequence) settled += `,${before + 1}-${sequence - 1}`;
+      // Clean-ups can overfill an id. Their acquires had room, and so are in the lowest ranges.
+      if (before + 1 < sequence && ++ranges <= IN_FLIGHT_MAX) settled += `,${before + 1}-${sequence - 1}`;
       before = sequence;
     }
     const open = known ? '' : ';open';

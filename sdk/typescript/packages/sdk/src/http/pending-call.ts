@@ -72,7 +72,7 @@ export class PendingCall implements QueuedCall {
     this.#claimSlot = claimSlot;
     this.#wait = claimSlot && new Wait(call, start);
     this.#body = call.body ? JSON.stringify(this.#wait?.nextPart() ?? call.body) : null;
-    // A clean-up takes its number at once, before other calls fill the client id of its acquire.
+    // A call that continues an acquire takes its number at once, before others fill their client id.
     if (call.affinity?.counter) this.#operation = operationFor(call, route.counters);
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
