@@ -1,9 +1,9 @@
 // Replaces `src/runtime.ts` in the build for Node.
 import { randomFillSync } from 'node:crypto';
-import { openSync, readFileSync, readSync } from 'node:fs';
+import { openSync, readFileSync, readSync, statSync } from 'node:fs';
 
 export { overSockets } from './sockets.js';
-export const readFile = readFileSync;
+export const files = () => ({ readFileSync, statSync });
 
 const bytes = Buffer.alloc(16);
 /** The descriptor of `/dev/urandom`, or null if it cannot be opened. */

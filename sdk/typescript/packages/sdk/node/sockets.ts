@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import dns from 'node:dns';
-import { readFileSync } from 'node:fs';
+import fs from 'node:fs';
 import net from 'node:net';
 import { scheduler } from 'node:timers/promises';
 import tls from 'node:tls';
@@ -79,7 +79,7 @@ function serialize({ method, path, headers, body }: HttpRequest, { host, pathPre
 
 function secureContext({ ca, caFile }: Trust): Setting<tls.SecureContext | undefined> {
   if (ca !== undefined) return fixedSetting(parseCertificates(ca));
-  return caFile ? fileSetting(caFile, readFileSync, parseCertificates) : fixedSetting(undefined);
+  return caFile ? fileSetting(caFile, fs, parseCertificates) : fixedSetting(undefined);
 }
 
 function parseCertificates(pem: string): tls.SecureContext {

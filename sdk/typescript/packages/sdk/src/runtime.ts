@@ -2,16 +2,13 @@
 // `node/runtime.ts` (see `tsdown.config.ts`).
 import { builtin } from './client/environment.js';
 import type { Sender, Trust } from './http/exchange.js';
-import type { ReadFile } from './setting.js';
+import type { Files } from './setting.js';
 
 /** Creates a sender that is faster than `fetch`, if the runtime has one. */
 export const overSockets = undefined as ((trust: Trust) => Sender) | undefined;
 
-export const readFile: ReadFile = (path, encoding) => {
-  const fs = builtin('node:fs') as { readFileSync: ReadFile } | undefined;
-  if (!fs) throw new Error('this runtime has no files');
-  return fs.readFileSync(path, encoding);
-};
+/** Returns the file system, if the runtime has one. */
+export const files = () => builtin('node:fs') as Files | undefined;
 
 /** Returns 128 random bits as 32 hexadecimal digits. Keeps none in advance: clones would share them. */
 export function randomHex(): string {

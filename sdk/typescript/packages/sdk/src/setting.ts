@@ -1,9 +1,14 @@
 import { monotonic } from './clock.js';
+import { redact } from './http/secrets.js';
 
 /** The interval in ms at which a file is read while its value is in use. */
 const READ_EVERY = 1_000;
 
-export type ReadFile = (path: string, encoding: 'utf8') => string;
+/** The subset of `node:fs` that settings use. */
+export interface Files {
+  readFileSync(path: string, encoding: 'utf8'): string;
+  statSync(path: string): { isFile(): boolean };
+}
 
 /** A value that may change while the client runs. */
 export interface Setting<T> {
@@ -21,19 +26,25 @@ export function fixedSetting<T>(value: T): Setting<T> {
  *
  * @throws TypeError if there is no first value.
  */
-export function fileSetting<T>(path: string, readFile: ReadFile, parse: (text: string) => T): Setting<T> {
+export function fileSetting<T>(
+  path: string,
+  files: Files | undefined,
+  parse: (text: string, previous?: string) => T,
+): Setting<T> {
   let text: string | undefined;
   let value: T;
   let readAt: number;
   const reload = () => {
     readAt = monotonic();
     try {
-      const current = readFile(path, 'utf8').trim();
-      if (current !== text) value = parse(current);
+      if (!files) throw new Error('this runtime has no files');
+      // A pipe would block the event loop until it has a writer again.
+      if (text !== undefined && !files.statSync(path).isFile()) return;
+      const current = files.readFileSync(path, 'utf8').trim();
+      if (current !== text) value = parse(current, text);
       text = current;
     } catch (cause) {
-      if (text === undefined)
-        throw new TypeError(`cannot use ${path}: ${(cause as Error).message}`, { cause });
+      if (text === undefined) throw unusable(path, cause as Error);
     }
   };
   const get = () => {
@@ -42,4 +53,11 @@ export function fileSetting<T>(path: string, readFile: ReadFile, parse: (text: s
   };
   reload();
   return { get, reload };
+}
+
+function unusable(path: string, cause: Error): TypeError {
+  const message = `cannot use ${path}: ${cause.message}`;
+  const redacted = redact(message, '');
+  if (redacted === message) return new TypeError(message, { cause });
+  return new TypeError(`${redacted}; hint: give the path of a file, not the key`);
 }
