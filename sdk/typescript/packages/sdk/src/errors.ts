@@ -179,5 +179,6 @@ export function errorOf(message: string, details: ErrorDetails): EvermindError {
   const { code } = details;
   // `http_5…` is from a proxy that cannot reach its node.
   const other = NOT_SERVING.includes(code) || code.startsWith('http_5') ? UnavailableError : EvermindError;
-  return new (BY_CODE[code] ?? other)(message, details);
+  const known = Object.hasOwn(BY_CODE, code) ? BY_CODE[code] : undefined;
+  return new (known ?? other)(message, details);
 }

@@ -28,7 +28,9 @@ export function variable(name: string): string | undefined {
 }
 
 /** Logs a process warning of the type `EvermindWarning`, or else to the console. */
-export function warn(message: string): void {
+export function warn(text: string): void {
+  // The text may quote a response, which must not forge lines of the log.
+  const message = text.replace(/\p{Cc}/gu, ' ');
   try {
     if (host.process?.emitWarning) host.process.emitWarning(message, 'EvermindWarning');
     else console.warn(`evermind: ${message}`);

@@ -119,10 +119,10 @@ export function unreachable(url: string, cause: unknown): EvermindError {
   return errorOf(`no node answered: ${new URL(url).origin}: ${why}${hint}`, { code: 'unreachable', cause });
 }
 
-/** Returns true if all the named fields of the response are finite numbers. */
+/** Returns true if all the named fields of the response are finite numbers, and not negative. */
 export function hasNumbers({ body }: Reply, ...names: string[]): boolean {
   const numbers = (body ?? {}) as Record<string, unknown>;
-  return names.every((name) => Number.isFinite(numbers[name]));
+  return names.every((name) => Number.isFinite(numbers[name]) && (numbers[name] as number) >= 0);
 }
 
 /** Creates the error for a successful response that lacks the expected fields. */

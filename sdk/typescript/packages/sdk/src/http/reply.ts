@@ -28,6 +28,7 @@ export function read(
   let code = problem?.code ?? (ok ? 'not_understood' : `http_${status}`);
   if (code === 'wrong_cluster')
     message += '; hint: check the endpoints, or restart the client if its cluster was replaced';
+  if (text.startsWith('This port uses TLS')) message += '; hint: this port uses TLS, so write https://';
   const redirect = redirectOf(response, request.endpoint.url);
   if (redirect) {
     // A redirect turns a POST into a GET, and another origin must not receive the API key.

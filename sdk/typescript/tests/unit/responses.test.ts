@@ -1,0 +1,28 @@
+import { expect, test, vi } from 'vitest';
+
+import { EvermindError } from '@evermind-sh/sdk';
+
+import { faked, healthy } from '../harness/faked.ts';
+
+test('a code that names a property of every object gives an EvermindError', async () => {
+  const { evermind } = faked(() => ({ status: 400, code: 'constructor' }));
+  await expect(evermind.cluster()).rejects.toBeInstanceOf(EvermindError);
+});
+
+test('a negative fencing token is no grant', async () => {
+  const { evermind } = faked((asked) => ({ ...healthy(asked), fencingToken: -1 }));
+  await expect(evermind.lock('k')).rejects.toMatchObject({ code: 'not_understood' });
+});
+
+test('plain HTTP at a TLS port gets a hint', async () => {
+  const fetch = () => Promise.resolve(new Response('This port uses TLS: write https://', { status: 400 }));
+  await expect(faked(healthy, { fetch }).evermind.cluster()).rejects.toThrow(/hint: .*https:/);
+});
+
+test('a response cannot put control characters into a warning', async () => {
+  using warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  const refusal = { status: 403, code: 'forbidden', message: 'a\nb\x1bc' };
+  const { evermind } = faked((asked) => (asked.path === '/lock/release' ? refusal : healthy(asked)));
+  await evermind.withLock('k', () => undefined);
+  expect(warn.mock.lastCall?.[0]).toMatch(/a b c$/);
+});
