@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { Evermind } from '@evermind-sh/sdk';
 
@@ -108,4 +108,12 @@ test('a repeated clean-up keeps the client id of its acquire, even if that is fu
   seen.length = 0;
   await vi.advanceTimersByTimeAsync(500);
   expect(seen).toMatchObject([{ path: '/lock/release', headers: { 'Evermind-Client': client } }]);
+});
+
+test('in workerd, no call waits for the request of another event', async () => {
+  vi.stubGlobal('WebSocketPair', Object);
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const { evermind, seen } = faked(() => 'hang');
+  for (const key of keysOf(6)) await after(0, evermind.release({ key, uuid: 'u' }));
+  expect(seen).toHaveLength(6);
 });

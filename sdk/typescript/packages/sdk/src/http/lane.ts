@@ -32,6 +32,7 @@ interface Backoff {
  */
 export class Lane {
   readonly #name: LaneName;
+  readonly #capacity: number;
   readonly #wire: Wire;
   readonly #endpoints: Endpoints;
   readonly #budget: RetryBudget;
@@ -46,6 +47,9 @@ export class Lane {
 
   constructor(name: LaneName, wire: Wire, endpoints: Endpoints, budget: RetryBudget) {
     this.#name = name;
+    // In workerd, a queued call would be sent as part of the event that makes room, and be dropped with
+    // that event, without ever freeing its place. The platform limits the connections of each event.
+    this.#capacity = 'WebSocketPair' in globalThis ? Infinity : CAPACITY[name];
     this.#wire = wire;
     this.#endpoints = endpoints;
     this.#budget = budget;
@@ -119,7 +123,7 @@ export class Lane {
   #choose(candidates: readonly Endpoint[]): Endpoint | undefined {
     for (const endpoint of candidates) {
       if (endpoint.isResolving) continue;
-      if (endpoint.inFlight[this.#name] < CAPACITY[this.#name]) return endpoint;
+      if (endpoint.inFlight[this.#name] < this.#capacity) return endpoint;
       // The node will soon respond, or be marked as slow.
       if (!endpoint.isSlow) break;
     }
