@@ -183,3 +183,27 @@ test('a look-up without a response ends at the time limit', async () => {
   const evermind = new Evermind({ apiKey, endpoint: 'http://locks.test', timeout: 100 });
   await expect(evermind.cluster()).rejects.toMatchObject({ code: 'unreachable' });
 });
+
+test('a connection is not reused after the process was frozen', async () => {
+  const { sockets, evermind } = await listen(createServer(empty));
+  await evermind.cluster();
+  sockets.length = 0;
+  vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 600_000);
+  await evermind.cluster();
+  expect(sockets).not.toEqual([]);
+});
+
+test('a hedge uses no connection that was idle before its late request', async () => {
+  let dropped: Socket[] = [];
+  let ignored = 0;
+  const server = createServer((request, response) => {
+    if (dropped.includes(request.socket)) ignored += 1;
+    else response.end('{}');
+  });
+  const { sockets, endpoint } = await listen(server);
+  const evermind = new Evermind({ apiKey, endpoint, timeout: 60_000 });
+  await Promise.all([evermind.cluster(), evermind.cluster()]);
+  dropped = [...sockets];
+  await evermind.cluster();
+  expect(ignored).toBeLessThan(2);
+});

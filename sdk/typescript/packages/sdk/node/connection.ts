@@ -20,6 +20,8 @@ const buffer = Buffer.allocUnsafeSlow(64 * 1024);
 export class Connection {
   readonly #pool: string;
   readonly #socket: Socket;
+  /** In ms of the wall clock, which also runs during system suspend. */
+  #idleSince = 0;
   #exchange: { readonly response: ResponseParser; readonly done: Done } | undefined;
 
   /** Opens a connection. Connections with the same `pool` are interchangeable. */
@@ -38,10 +40,21 @@ export class Connection {
       });
   }
 
-  /** Takes the most recently used idle connection of `pool`, if there is one. */
-  static reuse(pool: string): Connection | undefined {
+  /**
+   * Takes the most recently used idle connection of `pool`, if there is one. It is closed instead if a
+   * NAT may have dropped it: while the process was frozen, or together with the connection of a late
+   * request that was sent at the wall-clock time `lateSince`.
+   */
+  static reuse(pool: string, lateSince = 0): Connection | undefined {
     const index = idle.findLastIndex((connection) => connection.#pool === pool);
-    return index < 0 ? undefined : idle.splice(index, 1)[0];
+    const connection = index < 0 ? undefined : idle.splice(index, 1)[0];
+    if (!connection) return undefined;
+    const now = Date.now();
+    // `lateSince` is in the future if the clock was set back.
+    const isSuspect = connection.#idleSince <= lateSince && lateSince <= now;
+    if (!isSuspect && now - connection.#idleSince < IDLE_TIMEOUT) return connection;
+    connection.#close();
+    return undefined;
   }
 
   /** Writes a request. Returns a function that cancels it by closing the connection. */
@@ -72,6 +85,7 @@ export class Connection {
     // A server may respond before it has read the whole request.
     if (exchange?.response.isReusable && this.#socket.writableLength === 0 && idle.length < IDLE_MAX) {
       this.#socket.unref();
+      this.#idleSince = Date.now();
       idle.push(this);
     } else this.#close();
     exchange?.done(exchange.response);

@@ -35,7 +35,7 @@ export function overSockets(trust: Trust): Sender {
     const pool = (pools[lane] ??= JSON.stringify([lane, url.origin, endpoint.address, trust]));
     // A request that cannot be repeated gets a new connection, which cannot be stale.
     const connection =
-      (once ? undefined : Connection.reuse(pool)) ??
+      (once ? undefined : Connection.reuse(pool, endpoint.lateSince[lane])) ??
       new Connection(pool, (onread) => connect(url, endpoint.address, context, onread));
     return connection.send(serialize(request, target), done);
   };

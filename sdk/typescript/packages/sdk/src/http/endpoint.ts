@@ -14,6 +14,8 @@ export class Endpoint {
   readonly inFlight: Record<LaneName, number> = { renewals: 0, releases: 0, calls: 0, waits: 0 };
   /** The monotonic time in ms until which a lane sends no batch, because one was refused. */
   readonly singlesUntil: Partial<Record<LaneName, number>> = {};
+  /** The wall-clock time in ms at which the last late request of a lane was sent. */
+  readonly lateSince: Partial<Record<LaneName, number>> = {};
 
   constructor(url: string, address?: string) {
     this.url = url;

@@ -149,6 +149,7 @@ export class PendingCall implements QueuedCall {
       this.#continueWait(wait);
       return;
     }
+    flight.endpoint.lateSince[flight.lane] = flight.sent.wall;
     endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely || !this.#attempts.canHedge(endpoints.all)) return;
     this.#report(flight, error, 0);
