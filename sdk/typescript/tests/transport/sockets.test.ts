@@ -207,3 +207,16 @@ test('a hedge uses no connection that was idle before its late request', async (
   await evermind.cluster();
   expect(ignored).toBeLessThan(2);
 });
+
+test('a response counts if it has arrived, but is unread at the time limit', async () => {
+  const server = createServer((_, response) => {
+    response.end('{}', () => {
+      // The next phase of the event loop would run the timers.
+      setImmediate(() => vi.advanceTimersByTime(3_000));
+    });
+  });
+  const { evermind } = await listen(server);
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  expect(await evermind.cluster()).toEqual({});
+});

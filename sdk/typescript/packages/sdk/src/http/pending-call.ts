@@ -7,7 +7,7 @@ import type { RetryBudget } from './budget.js';
 import { type Call, type Retry, laneOf, operationFor } from './call.js';
 import type { Endpoint, LaneName } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
-import { type Outcome, type Reply, unanswered } from './exchange.js';
+import { type Outcome, type Reply, type Sender, unanswered } from './exchange.js';
 import { Failures, rejectsClientId } from './failures.js';
 import type { Flight, Timing } from './flight.js';
 import type { Lane, QueuedCall } from './lane.js';
@@ -24,6 +24,7 @@ export interface Route {
   readonly lanes: Record<LaneName, Lane>;
   readonly budget: RetryBudget;
   readonly counters: Set<Counter>;
+  readonly defer: Sender['defer'];
   readonly onRetry: ((retry: Retry) => void) | undefined;
   readonly onEnd: (call: PendingCall) => void;
 }
@@ -44,6 +45,7 @@ export class PendingCall implements QueuedCall {
   readonly #wait: Wait | undefined;
   readonly #claimSlot: (() => boolean) | undefined;
   readonly #attempts = new Attempts(this);
+  #hasEnded = false;
   #body: string | null;
   #operation: Operation | undefined;
   #failures: Failures | undefined;
@@ -78,7 +80,7 @@ export class PendingCall implements QueuedCall {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.#stopTimer = timeLimit(limit, this.#giveUp.bind(this));
+    this.#stopTimer = timeLimit(limit, this.#onTimeLimit.bind(this));
     this.#enqueue(false);
     const { signal } = call;
     this.#stopListening =
@@ -293,6 +295,14 @@ export class PendingCall implements QueuedCall {
     this.#route.lanes[this.lane].delete(this);
   }
 
+  #onTimeLimit(): void {
+    const { defer } = this.#route;
+    this.#dequeue();
+    // After the event loop was blocked, timers run before the responses that arrived in time are read.
+    if (defer && this.#attempts.size > 0) defer(this.#giveUp.bind(this));
+    else this.#giveUp();
+  }
+
   #giveUp(): void {
     const isInDoubt = this.call.once && this.#attempts.size > 0;
     const result = this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered();
@@ -306,6 +316,8 @@ export class PendingCall implements QueuedCall {
   }
 
   #end(): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     const { affinity } = this.call;
     if (affinity) {
       affinity.wasSent ||= this.#attempts.total > (this.#failures?.unsent ?? 0);

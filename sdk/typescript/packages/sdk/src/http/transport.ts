@@ -79,7 +79,16 @@ export class Transport implements Runner {
     };
     this.timeout = timeout;
     this.tenant = JSON.stringify([urls, apiKey?.get()]);
-    this.#route = { timeout, endpoints, lanes, budget, counters: new Set(), onRetry, onEnd: this.#onEnd };
+    this.#route = {
+      timeout,
+      endpoints,
+      lanes,
+      budget,
+      counters: new Set(),
+      defer: sender.defer,
+      onRetry,
+      onEnd: this.#onEnd,
+    };
     this.#needsGlobalFetch = !options.fetch && !overSockets;
     this.#nearest = region ? new Nearest(region, endpoints, sender.send) : undefined;
     this.#traceparent = traceparent;
