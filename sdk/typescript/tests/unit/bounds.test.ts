@@ -117,3 +117,12 @@ test('in workerd, no call waits for the request of another event', async () => {
   for (const key of keysOf(6)) await after(0, evermind.release({ key, uuid: 'u' }));
   expect(seen).toHaveLength(6);
 });
+
+test('a listener that close calls may close the client too', async () => {
+  const { evermind } = faked(healthy);
+  const { signal } = await evermind.lock('k');
+  const calls: Promise<void>[] = [];
+  signal.addEventListener('abort', () => calls.push(evermind.close()));
+  calls.push(evermind.close());
+  expect(await after(100, Promise.all(calls))).toEqual([undefined, undefined]);
+});

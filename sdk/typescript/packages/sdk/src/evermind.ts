@@ -181,7 +181,10 @@ export class Evermind extends Requests {
    * in progress are finished.
    */
   close(): Promise<void> {
-    return (this.#closed ??= this.#core.transport.close(this.#core.drain));
+    const { transport, drain } = this.#core;
+    // The listener of a signal may call this during the first call, which has no promise yet.
+    if (transport.isClosing) return this.#closed ?? Promise.resolve().then(() => this.#closed);
+    return (this.#closed = transport.close(drain));
   }
 }
 
