@@ -42,13 +42,16 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
     Callers.Task task =
         done -> {
           core.plainGrants.remove(uuid);
-          return request.start(done);
+          return request.start(
+              reply -> {
+                core.reporter.emit(hook -> hook.released(key, Release.isConfirmed(reply)));
+                done.accept(reply);
+              });
         };
     return new PlainCall<>(
         core,
         task,
         reply -> {
-          core.reporter.emit(hook -> hook.released(key, Release.isConfirmed(reply)));
           if (reply.failure() != Failure.ALREADY_RELEASED) {
             reply.orThrow();
           }

@@ -81,6 +81,7 @@ public final class Core {
     if (isClosed.getAndSet(true)) {
       return;
     }
+    Thread closer = Thread.currentThread();
     Moment end = Moment.after(transport.timeout);
     Moment holdersEnd = Moment.after(min(HOLDERS_MAX, scale(transport.timeout, 2.0 / 3)));
     List<Hold> held = new ArrayList<>();
@@ -90,9 +91,9 @@ public final class Core {
           () -> {
             held.addAll(holds.snapshot());
             open.addAll(sessions.snapshot());
-            beginClose();
+            beginClose(closer);
           });
-      await(holdersEnd, () -> areReleased(held));
+      await(holdersEnd, () -> areReleased(held, closer));
       monitor.enter(() -> closeUnused(open, held));
       await(end, () -> transport.isIdle() && releases.size() == 0);
     } finally {
@@ -107,7 +108,7 @@ public final class Core {
     }
   }
 
-  private void beginClose() {
+  private void beginClose(Thread closer) {
     transport.beginClose();
     waiters.fail(Failure.CLOSED);
     for (Hold hold : holds.snapshot()) {
@@ -115,17 +116,17 @@ public final class Core {
         hold.lose(Failure.CLOSED);
       }
       // Another thread may still use the resource. It releases its lock when it has stopped.
-      if (hold.acquisition.acquirer == Thread.currentThread()) {
+      if (hold.acquisition.acquirer == closer) {
         hold.release();
       }
     }
     sessions.snapshot().forEach(session -> session.lose(Failure.CLOSED));
   }
 
-  private boolean areReleased(List<Hold> held) {
+  private boolean areReleased(List<Hold> held, Thread closer) {
     return releases.size() == 0
         && held.stream().allMatch(hold -> hold.release != null)
-        && !plainGrants.isAnyHeldByAnotherThread();
+        && !plainGrants.isAnyHeldByAnotherThread(closer);
   }
 
   private static void closeUnused(List<KeptSession> open, List<Hold> held) {

@@ -102,7 +102,13 @@ public final class Loss {
   }
 
   /** Signals the loss if the deadline has passed. Returns true after any loss. */
-  synchronized boolean check() {
+  boolean check() {
+    // A holder that polls, possibly in a virtual thread, must not queue ahead of the watchdog.
+    return cause != null
+        || ((deadline.isPast() || (session != null && session.check())) && signalIfDue());
+  }
+
+  private synchronized boolean signalIfDue() {
     if (cause == null && !isDisarmed) {
       if (session != null && session.check()) {
         signal(session.cause);

@@ -32,9 +32,9 @@ public final class PlainGrants {
     byUuid.remove(uuid);
   }
 
-  synchronized boolean isAnyHeldByAnotherThread() {
+  synchronized boolean isAnyHeldByAnotherThread(Thread closer) {
     return byUuid.values().stream()
-        .filter(entry -> entry.acquirer != Thread.currentThread())
+        .filter(entry -> entry.acquirer != closer)
         .anyMatch(entry -> entry.acquirer.isAlive() && !entry.deadline.isPast());
   }
 }

@@ -3,6 +3,7 @@ package sh.evermind.internal.runtime;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
@@ -20,6 +21,7 @@ public final class Monitor {
   public final Pools pools = new Pools((thread, error) -> this.fault = error);
   private final ScheduledExecutorService timer = pools.scheduled("timer");
   private final Executor io = pools.cached("io");
+  private final Executor relay = pools.lockFree("relay");
 
   /** Callers queue here first, so that a renewal competes with one of them, not with thousands. */
   private final Object turnstile = new Object();
@@ -27,9 +29,12 @@ public final class Monitor {
   private List<Runnable> deferred = new ArrayList<>();
   private volatile Throwable fault;
 
-  /** Runs a section in a thread of the application. */
+  /** Runs a section for a thread of the application, and waits for its end. */
   public void enter(Runnable section) {
     try {
+      if (isVirtual(Thread.currentThread()) && runInRelay(section)) {
+        return;
+      }
       List<Runnable> tasks;
       synchronized (turnstile) {
         tasks = exclusively(section);
@@ -87,5 +92,25 @@ public final class Monitor {
     List<Runnable> tasks = deferred;
     deferred = new ArrayList<>();
     return tasks;
+  }
+
+  /**
+   * A virtual thread that is next in line for a mutex, but gets no carrier, stalls all threads
+   * behind it, including renewals. So a platform thread runs its sections.
+   *
+   * @return false if the client is closed, and the section has not run
+   */
+  private boolean runInRelay(Runnable section) {
+    try {
+      CompletableFuture.runAsync(() -> enter(section), relay).join();
+      return true;
+    } catch (RejectedExecutionException closed) {
+      return false;
+    }
+  }
+
+  /** Java 17 has no {@code Thread.isVirtual}. */
+  private static boolean isVirtual(Thread thread) {
+    return thread.getClass().getName().equals("java.lang.VirtualThread");
   }
 }

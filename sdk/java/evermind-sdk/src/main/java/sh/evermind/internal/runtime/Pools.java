@@ -8,6 +8,7 @@ import java.util.WeakHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.LinkedTransferQueue;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
@@ -44,6 +45,12 @@ public final class Pools {
     var queue = new SynchronousQueue<Runnable>();
     return register(
         name, new ThreadPoolExecutor(0, Integer.MAX_VALUE, IDLE_MAX_S, TimeUnit.SECONDS, queue));
+  }
+
+  /** Returns an executor with one thread, whose queue has no mutex. Its users bound the tasks. */
+  Executor lockFree(String name) {
+    var queue = new LinkedTransferQueue<Runnable>();
+    return register(name, new ThreadPoolExecutor(1, 1, 0, TimeUnit.SECONDS, queue));
   }
 
   ScheduledExecutorService scheduled(String name) {
