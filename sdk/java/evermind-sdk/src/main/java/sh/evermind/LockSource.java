@@ -77,8 +77,8 @@ public interface LockSource {
    * out, the wait ends, and a late grant is released. Cancelling a dependent stage does not have
    * that effect.
    *
-   * <p>Futures complete in one of 8 threads of the client. Give a stage that blocks its own
-   * executor.
+   * <p>Futures complete in one of 8 threads of the client, or in a thread that waits for them. Give
+   * a stage that blocks its own executor.
    */
   CompletableFuture<HeldLock> lockAsync(LockRequest request);
 

@@ -9,6 +9,8 @@ import static sh.evermind.tests.Threads.until;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
@@ -63,6 +65,29 @@ class FuturesTest {
   @Test
   void stageMayMakeABlockingCall(Evermind evermind) throws Exception {
     assertTrue(evermind.lockAsync(request("stage")).thenApply(HeldLock::release).get());
+  }
+
+  @Test
+  void moreStagesThanThreadsMayWaitForAnotherCall(Evermind evermind) throws Exception {
+    HeldLock writer = evermind.lock(request("stages"));
+    CountDownLatch poolIsFull = new CountDownLatch(8);
+    CompletableFuture<Void> proceed = new CompletableFuture<>();
+    var stages = new CompletableFuture<?>[10];
+    for (int i = 0; i < stages.length; i++) {
+      stages[i] =
+          evermind
+              .lockAsync(request("stages").shared())
+              .thenAccept(
+                  lock -> {
+                    poolIsFull.countDown();
+                    proceed.join();
+                    lock.releaseAsync().join();
+                  });
+    }
+    writer.close();
+    poolIsFull.await();
+    proceed.complete(null);
+    CompletableFuture.allOf(stages).get();
   }
 
   @Test

@@ -78,7 +78,7 @@ public final class Callers {
    * @param undo runs in the monitor if the task has succeeded, but the future has another outcome
    */
   public <T> CompletableFuture<T> submit(Task task, Function<Reply, T> result, Runnable undo) {
-    CompletableFuture<T> future = new CompletableFuture<>();
+    CallFuture<T> future = new CallFuture<>();
     Consumer<Reply> complete =
         reply -> {
           boolean isDelivered = false;
@@ -92,7 +92,7 @@ public final class Callers {
             }
           }
         };
-    Pending call = new Pending(reply -> inPool(() -> complete.accept(reply)));
+    Pending call = new Pending(reply -> inPool(future.offer(() -> complete.accept(reply))));
     future.whenComplete(
         (value, error) -> {
           if (call.reply == null) {
