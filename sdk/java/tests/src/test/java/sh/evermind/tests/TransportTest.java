@@ -2,11 +2,13 @@ package sh.evermind.tests;
 
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static sh.evermind.tests.Threads.until;
 
 import com.grack.nanojson.JsonObject;
+import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpHandler;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
@@ -20,14 +22,17 @@ import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import sh.evermind.Evermind;
@@ -213,6 +218,32 @@ class TransportTest {
       assertEquals("http://locks.example/base/v1/locks?key=k", target.get().toString());
     } finally {
       ProxySelector.setDefault(previous);
+    }
+  }
+
+  @Test
+  @Tag("nightly")
+  void hedgeAvoidsIdleConnectionsThatMayHaveBeenDropped() throws Exception {
+    Set<InetSocketAddress> used = ConcurrentHashMap.newKeySet();
+    BlockingQueue<HttpExchange> received = new LinkedBlockingQueue<>();
+    String url = serve(received::add);
+    HttpHandler free = reply(404, "{\"code\":\"lock_not_found\"}");
+    try (Evermind evermind =
+        Evermind.builder()
+            .endpoints(url + "/a", url + "/b")
+            .apiKey("key")
+            .timeout(TIMEOUT)
+            .build()) {
+      evermind.getAsync("first");
+      for (HttpExchange exchange : List.of(received.take(), received.take())) {
+        used.add(exchange.getRemoteAddress());
+        free.handle(exchange);
+      }
+      Thread.sleep(2_000);
+      received.clear();
+      evermind.getAsync("second");
+      received.take();
+      assertFalse(used.contains(received.take().getRemoteAddress()));
     }
   }
 

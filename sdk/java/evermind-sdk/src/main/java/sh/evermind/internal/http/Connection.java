@@ -81,6 +81,11 @@ final class Connection {
     }
   }
 
+  /** Returns true if the connection has been idle for long enough to be in doubt. */
+  boolean needsCheck() {
+    return used.plus(CHECK_AFTER).isPast();
+  }
+
   boolean isReusable() {
     return http != null && !isClosed;
   }
@@ -93,7 +98,7 @@ final class Connection {
 
   private boolean isStale() {
     try {
-      return used.plus(CHECK_AFTER).isPast() && (used.plus(IDLE_MAX).isPast() || http.isStale());
+      return needsCheck() && (used.plus(IDLE_MAX).isPast() || http.isStale());
     } catch (IOException e) {
       return true;
     }

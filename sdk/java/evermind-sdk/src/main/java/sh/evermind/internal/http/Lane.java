@@ -159,6 +159,12 @@ final class Lane implements TimerGroup.Member {
 
   private Exchange open(Batch batch) {
     batch.attempts.forEach(queue::remove);
+    if (!idle.isEmpty()
+        && idle.peek().needsCheck()
+        && batch.attempts.stream().anyMatch(attempt -> attempt.call.deliveries > 0)) {
+      // A NAT gateway that dropped the connection of the earlier request has dropped these too.
+      closeIdle();
+    }
     Connection connection = idle.isEmpty() ? new Connection(endpoint.route) : idle.pop();
     return Exchange.open(transport, this, connection, batch);
   }
