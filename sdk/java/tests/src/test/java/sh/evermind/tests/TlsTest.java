@@ -5,8 +5,12 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeout;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.DataInputStream;
+import java.net.InetAddress;
 import java.net.ProxySelector;
+import java.net.ServerSocket;
 import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
@@ -79,6 +83,24 @@ class TlsTest {
   private static void assertUntrusted(Evermind evermind) {
     var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
     assertEquals("untrusted_certificate", failure.code());
+  }
+
+  @Test
+  void handshakeHasAServerNameWithoutDots() throws Exception {
+    try (var listener = new ServerSocket(0, 0, InetAddress.getByName("localhost"));
+        Evermind evermind =
+            Evermind.builder()
+                .endpoints("https://localhost:" + listener.getLocalPort())
+                .apiKey("key")
+                .timeout(Duration.ofSeconds(30))
+                .build()) {
+      evermind.getAsync("tls");
+      try (var record = new DataInputStream(listener.accept().getInputStream())) {
+        record.skipNBytes(3); // The type and the version.
+        byte[] hello = record.readNBytes(record.readUnsignedShort());
+        assertTrue(new String(hello, StandardCharsets.ISO_8859_1).contains("localhost"));
+      }
+    }
   }
 
   @Test

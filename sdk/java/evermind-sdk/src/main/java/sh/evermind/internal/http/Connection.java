@@ -6,6 +6,8 @@ import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
 import java.time.Duration;
+import java.util.List;
+import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
@@ -127,6 +129,10 @@ final class Connection {
     var secure = (SSLSocket) tls.getSocketFactory().createSocket(socket, name, port, true);
     SSLParameters parameters = secure.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    if (!name.contains(".") && !name.startsWith("[")) {
+      // The JDK sends only names with a dot, but a proxy may route by the name of a service.
+      parameters.setServerNames(List.of(new SNIHostName(name)));
+    }
     secure.setSSLParameters(parameters);
     secure.startHandshake();
     return secure;
