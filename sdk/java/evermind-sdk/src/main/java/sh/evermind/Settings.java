@@ -32,6 +32,9 @@ final class Settings {
   private static final String DEV_ENDPOINTS =
       "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
 
+  private static final String KEY_PREFIX = "evk_";
+  private static final int KEY_LENGTH = 62;
+
   List<String> endpoints;
   Reloadable<String> apiKey;
   Reloadable<SSLContext> tls;
@@ -49,14 +52,23 @@ final class Settings {
 
   /** Returns a context that trusts only the certificates in a PEM file. */
   static Reloadable<SSLContext> caFile(Path file) {
-    return Reloadable.read("CA file", file, Settings::trusting);
+    return Reloadable.read("CA file", file, (pem, previous) -> trusting(pem));
   }
 
   static Reloadable<String> apiKeyFile(Path file) {
-    return Reloadable.read(
-        "API key file",
-        file,
-        bytes -> checkApiKey(new String(bytes, StandardCharsets.UTF_8).strip()));
+    return Reloadable.read("API key file", file, Settings::parseApiKey);
+  }
+
+  private static String parseApiKey(byte[] content, String previous) {
+    String key = checkApiKey(new String(content, StandardCharsets.UTF_8).strip());
+    // Generated keys have one length, so a shorter key is from a half-written file.
+    boolean isTruncated =
+        previous != null
+            && previous.startsWith(KEY_PREFIX)
+            && previous.length() == KEY_LENGTH
+            && key.length() < KEY_LENGTH
+            && (key.startsWith(KEY_PREFIX) || KEY_PREFIX.startsWith(key));
+    return isTruncated ? previous : key;
   }
 
   private static String checkApiKey(String key) {
@@ -140,8 +152,11 @@ final class Settings {
       // A password must not get into a log.
       String shown =
           url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@").replaceFirst("(?s)\\?.*", "?...");
-      throw new IllegalArgumentException(
-          "invalid endpoint \"" + shown + "\"; hint: use http://host:port or https://host:port");
+      String hint =
+          shown.matches("(?s)https?://[^/]*_.*")
+              ? "Java accepts no underscore in a host name, so use an alias or an address"
+              : "use http://host:port or https://host:port";
+      throw new IllegalArgumentException("invalid endpoint \"" + shown + "\"; hint: " + hint);
     }
     return url.replaceFirst("/+$", "");
   }

@@ -7,7 +7,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Objects;
-import java.util.function.Function;
+import java.util.function.BiFunction;
 import sh.evermind.internal.runtime.Moment;
 
 /** A setting that may come from a file, which is then read again when it changes. Thread-safe. */
@@ -16,12 +16,12 @@ public final class Reloadable<T> {
   private static final int BYTES_MAX = 4 << 20;
 
   private final Path file;
-  private final Function<byte[], T> parser;
+  private final BiFunction<byte[], T, T> parser;
   private byte[] content;
   private volatile T value;
   private volatile Moment checkAt = Moment.NEVER;
 
-  private Reloadable(Path file, Function<byte[], T> parser) {
+  private Reloadable(Path file, BiFunction<byte[], T, T> parser) {
     this.file = file;
     this.parser = parser;
   }
@@ -33,14 +33,21 @@ public final class Reloadable<T> {
     return constant;
   }
 
-  /** Reads a file. Like the parser, it throws {@link IllegalArgumentException} if that fails. */
-  public static <T> Reloadable<T> read(String name, Path file, Function<byte[], T> parser) {
+  /**
+   * Reads a file. The parser also gets the previous value, or null. Like the parser, it throws
+   * {@link IllegalArgumentException} if that fails.
+   */
+  public static <T> Reloadable<T> read(String name, Path file, BiFunction<byte[], T, T> parser) {
     Reloadable<T> setting = new Reloadable<>(Objects.requireNonNull(file, "file"), parser);
     try {
       setting.load();
+      setting.checkAt = Moment.after(CHECK_EVERY);
       return setting;
     } catch (IOException | IllegalArgumentException e) {
-      throw new IllegalArgumentException("failed to read the " + name + " " + file + ": " + e, e);
+      // The path may be the API key itself, in the wrong variable.
+      Secrets secrets = new Secrets(null);
+      String message = secrets.redact("failed to read the " + name + " " + file + ": " + e);
+      throw new IllegalArgumentException(message, secrets.areIn(e) ? null : e);
     }
   }
 
@@ -50,8 +57,13 @@ public final class Reloadable<T> {
 
   /** Checks the file now. Returns the same object as before unless the file has changed. */
   T reload() {
+    if (file == null) {
+      return value;
+    }
+    checkAt = Moment.after(CHECK_EVERY);
     try {
-      if (file != null) {
+      // Opening a pipe again would block.
+      if (Files.isRegularFile(file)) {
         load();
       }
     } catch (IOException | IllegalArgumentException e) {
@@ -61,11 +73,10 @@ public final class Reloadable<T> {
   }
 
   private synchronized void load() throws IOException {
-    checkAt = Moment.after(CHECK_EVERY);
     try (InputStream in = Files.newInputStream(file)) {
       byte[] bytes = in.readNBytes(BYTES_MAX);
       if (!Arrays.equals(bytes, content)) {
-        value = parser.apply(bytes);
+        value = parser.apply(bytes, value);
         content = bytes;
       }
     }
