@@ -73,6 +73,11 @@ class TransportTest {
   }
 
   @Test
+  void overflowingFencingTokenIsAnError() throws Exception {
+    assertNotUnderstood(serve(reply(200, "{\"fencingToken\":" + "9".repeat(30) + "}")));
+  }
+
+  @Test
   void deeplyNestedResponseIsAnError() throws Exception {
     assertNotUnderstood(serve(reply(200, "[".repeat(1 << 20))));
   }

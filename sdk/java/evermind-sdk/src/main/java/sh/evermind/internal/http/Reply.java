@@ -34,6 +34,9 @@ public record Reply(Object json, Failure failure, Moment sent) {
           new Failure(secrets.redact(code), secrets.redact(message), status, retryAfter, null);
     } else if (status / 100 != 2) {
       String hint = status / 100 == 3 ? "; hint: use the redirect's target as the endpoint" : "";
+      if (status == 400) {
+        hint = "; hint: if the cluster uses TLS, use https://";
+      }
       String message = "HTTP " + status + " without an Evermind error" + hint;
       failure = new Failure("http_" + status, message, status, retryAfter, null);
     } else if (!(json instanceof JsonObject || json instanceof JsonArray || status == 204)) {
@@ -61,10 +64,13 @@ public record Reply(Object json, Failure failure, Moment sent) {
     return failure != null && failure.is(code);
   }
 
-  /** Turns a success into a failure unless it has these numeric fields. */
+  /** Turns a success into a failure unless it has these fields, each from 0 to 2^63. */
   public Reply requireNumbers(String... names) {
     for (String name : names) {
-      if (failure == null && !(body().get(name) instanceof Number)) {
+      if (failure == null
+          && !(body().get(name) instanceof Number number
+              && number.doubleValue() >= 0
+              && number.doubleValue() <= Long.MAX_VALUE)) {
         return failed(Failure.NOT_UNDERSTOOD);
       }
     }

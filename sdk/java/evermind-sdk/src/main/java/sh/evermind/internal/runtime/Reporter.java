@@ -16,6 +16,9 @@ public final class Reporter {
   private static final Pattern TRACEPARENT =
       Pattern.compile("[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}");
 
+  /** The text of a response must not forge lines of the log. */
+  private static final Pattern CONTROL = Pattern.compile("\\p{Cc}");
+
   private final Telemetry telemetry;
   private final Executor messages;
   private final Executor events;
@@ -37,7 +40,7 @@ public final class Reporter {
   }
 
   public void log(Level level, String message, Throwable cause) {
-    submit(messages, () -> logger().log(level, message, cause));
+    submit(messages, () -> logger().log(level, CONTROL.matcher(message).replaceAll(" "), cause));
   }
 
   /** Calls the hook in its own thread. */
