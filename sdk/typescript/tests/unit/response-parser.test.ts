@@ -73,6 +73,7 @@ test('an ambiguous or endless response is malformed', () => {
     `${OK}Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n`,
     `${OK}Transfer-Encoding: gzip, chunked\r\n\r\n`,
     `${OK}Transfer-Encoding: chunked\xa0\r\n\r\n`,
+    `${OK}X: y\r\r\n\r\n`,
     `${CHUNKED}0x1\r\n`,
     `${CHUNKED}1\r\nab\r\n`,
     OK + 'x'.repeat(70_000),

@@ -89,6 +89,7 @@ export class ResponseParser {
   /** Determines the length of the body: RFC 9112, section 6.3. */
   #parseHead(head: string): State {
     if (!STATUS_LINE.test(head)) throw malformed('status line');
+    if (/\r[^\n]|[^\r]\n/.test(head)) throw malformed('line break');
     this.status = Number(head.slice(9, 12));
     // The client never asks for another protocol.
     if (this.status === 101) throw malformed('status');
