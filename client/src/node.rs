@@ -17,6 +17,7 @@ use self::batch::Turn;
 use self::lane::Lane;
 use self::pool::Pool;
 use self::ticket::Flight;
+use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::transport::{Host, LaneKind, Reply, Transport, TransportError};
 
@@ -59,6 +60,14 @@ impl Node {
 
     pub(crate) fn is_full(&self, kind: LaneKind) -> bool {
         self.lane(kind).is_full()
+    }
+
+    /// Closes the connections for calls of this kind that have been idle since before `moment`.
+    pub(crate) fn close_idle_before(&self, kind: LaneKind, moment: Moment) {
+        self.lane(kind).pool.close_idle_before(moment);
+        if kind == LaneKind::Others {
+            self.waits.close_idle_before(moment);
+        }
     }
 
     /// Sends an attempt as soon as its lane and the retry budget allow.

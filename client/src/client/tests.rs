@@ -4,6 +4,7 @@ mod accounts;
 mod batch_node;
 mod batches;
 mod bounds;
+mod connections;
 mod dns;
 mod events;
 mod held;

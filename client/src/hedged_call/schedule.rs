@@ -82,6 +82,10 @@ impl HedgedCall<'_> {
             self.postpone(now);
             return Ok(());
         };
+        // A NAT that has dropped the unanswered request's connection has dropped the others too.
+        if let Some(latest) = self.in_flight.last() {
+            node.close_idle_before(self.call.lane, latest.started());
+        }
         if !is_successor {
             let endpoint = node.endpoint();
             self.nodes.hook.record(&TelemetryEvent::Retry { endpoint });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock::Moment;
 use crate::transport::{Call, Connection, Host, Reply, Transport, TransportError};
@@ -74,15 +74,28 @@ impl Pool {
         reply
     }
 
+    /// Closes the connections that have been idle since before `moment`.
+    pub(super) fn close_idle_before(&self, moment: Moment) {
+        self.idle().retain(|idle| idle.since >= moment);
+    }
+
     fn take_idle(&self) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        let newest = idle.last()?;
-        if newest.process_id != std::process::id() {
-            // After a fork, the sockets and their runtime belong to the parent.
-            std::mem::forget(std::mem::take(&mut *idle));
-        } else if Moment::now().since(newest.since) > IDLE_TIME_MAX {
+        let mut idle = self.idle();
+        if Moment::now().since(idle.last()?.since) > IDLE_TIME_MAX {
             idle.clear();
         }
         idle.pop().map(|idle| idle.connection)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+        let mut idle = self.idle.lock();
+        if idle
+            .last()
+            .is_some_and(|newest| newest.process_id != std::process::id())
+        {
+            // After a fork, the sockets and their runtime belong to the parent.
+            std::mem::forget(std::mem::take(&mut *idle));
+        }
+        idle
     }
 }

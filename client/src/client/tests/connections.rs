@@ -1,0 +1,31 @@
+//! The reuse of connections.
+
+use super::*;
+
+#[tokio::test]
+async fn a_hedge_does_not_trust_an_idle_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    // Each connection falls silent after one response.
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut stream = BufReader::new(stream);
+                read(&mut stream).await;
+                let length = RELEASED.len();
+                let response =
+                    format!("HTTP/1.1 200 X\r\ncontent-length: {length}\r\n\r\n{RELEASED}");
+                let _ = stream.write_all(response.as_bytes()).await;
+                while read(&mut stream).await.is_some() {}
+            });
+        }
+    });
+    let client = Client::new([&url, &url], "k")
+        .unwrap()
+        .patient()
+        .with_response_timeout(Duration::MAX);
+    for _ in 0..3 {
+        client.release("k", "u").await.unwrap();
+        client.nodes.route.advance();
+    }
+}
