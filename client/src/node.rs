@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use self::batch::Turn;
 use self::lane::Lane;
-use self::pool::Pool;
+use self::pool::{Place, Pool};
 use self::ticket::Flight;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
@@ -34,7 +34,7 @@ pub(crate) struct Node {
     releases: Arc<Lane>,
     others: Arc<Lane>,
     /// The connections of requests that may wait for a lock. The client's wait slots bound them.
-    waits: Pool,
+    waits: Arc<Pool>,
 }
 
 impl Node {
@@ -82,12 +82,12 @@ impl Node {
         } else if ticket.is_charged {
             lane.pool.transport.budget.spend().await;
         }
-        let (pool, _place) = match place.filter(|_| ticket.wait_timeout.is_none()) {
+        let (pool, place) = match place.filter(|_| ticket.wait_timeout.is_none()) {
             None if ticket.wait_timeout.is_some() => (&self.waits, None),
             None => (&lane.pool, Some(lane.place().await)),
             place => (&lane.pool, place),
         };
-        Outcome::Sent(send_alone(pool, &ticket).await)
+        Outcome::Sent(send_alone(pool, &ticket, place).await)
     }
 
     fn lane(&self, kind: LaneKind) -> &Arc<Lane> {
@@ -99,9 +99,13 @@ impl Node {
     }
 }
 
-async fn send_alone(pool: &Pool, ticket: &Ticket) -> Result<Reply, TransportError> {
+async fn send_alone(
+    pool: &Arc<Pool>,
+    ticket: &Ticket,
+    mut place: Place,
+) -> Result<Reply, TransportError> {
     ticket.set_flight(Flight::start());
-    let (connection, mut timeout) = pool.take(ticket.timeout).await?;
+    let (connection, mut timeout) = pool.take(ticket.timeout, &mut place).await?;
     ticket.mark_sent();
     if let Some(wait_timeout) = ticket.wait_timeout {
         ticket.mark_waiting();

@@ -67,7 +67,7 @@ impl Batch {
 
     /// Sends the batch, and gives each call its outcome. Calls `on_refusal` first if the endpoint
     /// accepts no batches. See "When a batch fails" in `docs/reference/clients.md`.
-    pub(super) async fn send(mut self, pool: &Pool, on_refusal: impl FnOnce()) {
+    pub(super) async fn send(mut self, pool: &Arc<Pool>, on_refusal: impl FnOnce()) {
         let reply = match self.exchange(pool).await {
             Ok(reply) if !applies_to_each(&reply) => reply,
             failed => return self.finish(std::iter::repeat(failed).map(Outcome::Sent)),
@@ -89,13 +89,13 @@ impl Batch {
         }));
     }
 
-    async fn exchange(&mut self, pool: &Pool) -> Result<Reply, TransportError> {
+    async fn exchange(&mut self, pool: &Arc<Pool>) -> Result<Reply, TransportError> {
         let flight = Flight::start();
         for ticket in self.tickets() {
             ticket.set_flight(Arc::clone(&flight));
         }
         let timeout = self.tickets().map(|ticket| ticket.timeout).max();
-        let (connection, timeout) = pool.take(timeout.unwrap_or_default()).await?;
+        let (connection, timeout) = pool.take(timeout.unwrap_or_default(), &mut None).await?;
         // The marks come first: a call that ends on another thread sees them, or is left out.
         self.tickets().for_each(Ticket::mark_sent);
         let acquires = self.tickets().filter_map(|ticket| ticket.pinned.clone());

@@ -23,7 +23,7 @@ const OPERATIONS_USUAL: usize = BATCH_OPERATIONS_MAX / 4;
 const PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Lane {
-    pub(super) pool: Pool,
+    pub(super) pool: Arc<Pool>,
     /// One permit for each request that may be in flight.
     places: Arc<Semaphore>,
     free: Queue<Entry>,
@@ -33,7 +33,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    pub(super) fn new(pool: Pool, requests_max: usize) -> Arc<Self> {
+    pub(super) fn new(pool: Arc<Pool>, requests_max: usize) -> Arc<Self> {
         Arc::new(Self {
             pool,
             places: Arc::new(Semaphore::new(requests_max)),

@@ -1,9 +1,11 @@
 //! Idle connections to one node.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::clock::Moment;
 use crate::transport::{Call, Connection, Host, Reply, Transport, TransportError};
@@ -11,6 +13,12 @@ use crate::transport::{Call, Connection, Host, Reply, Transport, TransportError}
 const IDLE_MAX: usize = 16;
 /// An older connection is not reused, because a proxy or a firewall may have dropped it.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// The number of handshakes that may outlive their requests. More could fill a lane if they hang.
+const ABANDONED_MAX: usize = 1;
+
+type Connected = Result<(Connection, Duration), TransportError>;
+/// A place in a lane, for a request that can be cancelled.
+pub(super) type Place = Option<OwnedSemaphorePermit>;
 
 /// A pool connects only if it has no idle connection, so it never has more connections than it had
 /// concurrent requests. The pool of `hyper-util` has no such bound.
@@ -19,6 +27,7 @@ pub(super) struct Pool {
     host: Arc<Host>,
     address_index: usize,
     idle: Mutex<Vec<Idle>>,
+    abandoned: Semaphore,
 }
 
 struct Idle {
@@ -28,28 +37,59 @@ struct Idle {
 }
 
 impl Pool {
-    pub(super) fn new(transport: &Arc<Transport>, host: &Arc<Host>, address_index: usize) -> Self {
-        Self {
+    pub(super) fn new(
+        transport: &Arc<Transport>,
+        host: &Arc<Host>,
+        address_index: usize,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             transport: Arc::clone(transport),
             host: Arc::clone(host),
             address_index,
             idle: Mutex::default(),
-        }
+            abandoned: Semaphore::new(ABANDONED_MAX),
+        })
     }
 
     /// Returns a connection, and the part of `timeout` that is left for its request.
-    pub(super) async fn take(
-        &self,
-        timeout: Duration,
-    ) -> Result<(Connection, Duration), TransportError> {
+    ///
+    /// If the future is dropped, connecting continues in the request's `place` of its lane.
+    /// Otherwise callers that give up sooner than a handshake ends would never get a connection.
+    pub(super) async fn take(self: &Arc<Self>, timeout: Duration, place: &mut Place) -> Connected {
         while let Some(mut connection) = self.take_idle() {
             if tokio::time::timeout(timeout, connection.is_reusable()).await == Ok(true) {
                 return Ok((connection, timeout));
             }
         }
-        self.transport
-            .connect(&self.host, self.address_index, timeout)
-            .await
+        let (caller, outcome) = oneshot::channel();
+        tokio::spawn(Arc::clone(self).connect(timeout, place.take(), caller));
+        let (connected, returned) = outcome.await.map_err(|_| {
+            TransportError::NotConnected("the task that connected has stopped".to_owned(), None)
+        })?;
+        *place = returned;
+        connected
+    }
+
+    async fn connect(
+        self: Arc<Self>,
+        timeout: Duration,
+        place: Place,
+        mut caller: oneshot::Sender<(Connected, Place)>,
+    ) {
+        let mut connecting = pin!(
+            self.transport
+                .connect(&self.host, self.address_index, timeout)
+        );
+        let connected = tokio::select! {
+            connected = &mut connecting => connected,
+            () = caller.closed() => match self.abandoned.try_acquire() {
+                Ok(_permit) => connecting.await,
+                Err(_) => return,
+            },
+        };
+        if let Err((Ok((connection, _)), _place)) = caller.send((connected, place)) {
+            self.put(connection);
+        }
     }
 
     /// Sends a call on a connection from [`Pool::take`], and returns the connection to the pool.
@@ -60,16 +100,10 @@ impl Pool {
         timeout: Duration,
     ) -> Result<Reply, TransportError> {
         let reply = self.transport.send(&mut connection, call, timeout).await;
-        let mut idle = self.idle.lock();
         match reply {
             // The next request connects again, and so finds a new address of the name.
-            Err(_) | Ok(Reply { status: 421, .. }) => idle.clear(),
-            Ok(_) if idle.len() == IDLE_MAX => {}
-            Ok(_) => idle.push(Idle {
-                connection,
-                since: Moment::now(),
-                process_id: std::process::id(),
-            }),
+            Err(_) | Ok(Reply { status: 421, .. }) => self.idle.lock().clear(),
+            Ok(_) => self.put(connection),
         }
         reply
     }
@@ -77,6 +111,17 @@ impl Pool {
     /// Closes the connections that have been idle since before `moment`.
     pub(super) fn close_idle_before(&self, moment: Moment) {
         self.idle().retain(|idle| idle.since >= moment);
+    }
+
+    fn put(&self, connection: Connection) {
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_MAX {
+            idle.push(Idle {
+                connection,
+                since: Moment::now(),
+                process_id: std::process::id(),
+            });
+        }
     }
 
     fn take_idle(&self) -> Option<Connection> {

@@ -1,5 +1,6 @@
 //! The reuse of connections.
 
+use super::batch_node::until;
 use super::*;
 
 #[tokio::test]
@@ -28,4 +29,17 @@ async fn a_hedge_does_not_trust_an_idle_connection() {
         client.release("k", "u").await.unwrap();
         client.nodes.route.advance();
     }
+}
+
+#[tokio::test]
+async fn a_cancelled_call_still_connects() {
+    let node = Node::new(Vec::new()).await;
+    let client = Client::new([node.url.replace("127.0.0.1", "localhost")], "k").unwrap();
+    tokio::select! {
+        biased;
+        _ = client.show("k", false) => panic!("the call needs a connection"),
+        () = std::future::ready(()) => {}
+    }
+    until(|| *node.connections.lock().unwrap() == 1).await;
+    assert!(node.seen().is_empty());
 }
