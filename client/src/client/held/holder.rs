@@ -22,6 +22,8 @@ const BATCH_POLL: Duration = Duration::from_millis(100);
 /// A uuid that may hold a lock. Dropping it releases the lock in the background.
 pub(in crate::client) struct Holder {
     release: Option<Release>,
+    /// Runs the clean-up if the holder is dropped outside any runtime.
+    runtime: Handle,
 }
 
 impl Holder {
@@ -33,6 +35,7 @@ impl Holder {
         };
         Self {
             release: Some(Release::new(client, target, persistence)),
+            runtime: Handle::current(),
         }
     }
 
@@ -94,8 +97,9 @@ impl Holder {
 
 impl Drop for Holder {
     fn drop(&mut self) {
-        // Without a runtime the lock expires with its lease or its session.
-        if let (Some(release), Ok(runtime)) = (self.release.take(), Handle::try_current()) {
+        if let Some(release) = self.release.take() {
+            // If the runtime has shut down, the lock expires with its lease or its session.
+            let runtime = Handle::try_current().unwrap_or_else(|_| self.runtime.clone());
             runtime.spawn(clean_up(Arc::new(release)));
         }
     }

@@ -158,3 +158,16 @@ fn slow_nodes_come_last_and_the_least_recently_marked_first() {
     route.prefer(&tried[2], Moment::now());
     assert_eq!(route.first().endpoint().host(), "c");
 }
+
+#[tokio::test]
+async fn an_acquire_that_is_dropped_outside_the_runtime_is_cleaned_up() {
+    let node = Node::computing(|_| pending()).await;
+    let client = client(&[&node]);
+    let mut acquire = Box::pin(async move { client.acquire(&request()).await });
+    tokio::select! {
+        _ = &mut acquire => panic!("the node is silent"),
+        () = until(|| !node.seen().is_empty()) => {}
+    }
+    std::thread::spawn(move || drop(acquire)).join().unwrap();
+    until(|| node.operations().iter().any(|it| it["op"] == "release")).await;
+}
