@@ -32,7 +32,7 @@ impl<T: Clone + 'static> Reloaded<T> {
     pub(crate) fn new(
         first: Vec<u8>,
         read: impl Fn() -> Option<Vec<u8>> + Send + Sync + 'static,
-        parse: fn(&[u8]) -> Result<T, Error>,
+        parse: impl Fn(&[u8]) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
         let mut reloaded = Self::fixed(parse(&first)?);
         let known = Mutex::new(first);
@@ -44,7 +44,10 @@ impl<T: Clone + 'static> Reloaded<T> {
         Ok(reloaded)
     }
 
-    pub(crate) fn file(path: &Path, parse: fn(&[u8]) -> Result<T, Error>) -> Result<Self, Error> {
+    pub(crate) fn file(
+        path: &Path,
+        parse: impl Fn(&[u8]) -> Result<T, Error> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
         let unreadable = |error: io::Error| {
             Error::Environment(format!("cannot read {}: {error}", path.display()))
         };

@@ -1,6 +1,7 @@
 //! Creates a client, and closes it.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -16,6 +17,9 @@ use crate::reloaded::Reloaded;
 
 /// The nodes that `evermind dev` starts.
 const DEV_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
+/// The form of an API key that the cluster has generated.
+const KEY_PREFIX: &str = "evk_";
+const KEY_BYTES: usize = 62;
 
 impl Client {
     /// Creates a client that authenticates with an API key. Each endpoint has the form
@@ -34,7 +38,7 @@ impl Client {
     }
 
     /// Creates a client whose API key is in a file, and reads the file again when it changes. A
-    /// file that is missing or empty later leaves the previous key in use.
+    /// file that is missing, empty or half-written later leaves the previous key in use.
     ///
     /// # Errors
     ///
@@ -43,9 +47,17 @@ impl Client {
         endpoints: impl IntoIterator<Item = S>,
         path: impl AsRef<Path>,
     ) -> Result<Self, Error> {
-        let authorization = Reloaded::file(path.as_ref(), |contents| {
-            let api_key = str::from_utf8(contents).map_err(|_| Error::ApiKey)?;
-            bearer(api_key.trim()).ok_or(Error::ApiKey)
+        let is_generated = AtomicBool::new(false);
+        let authorization = Reloaded::file(path.as_ref(), move |contents| {
+            let api_key = str::from_utf8(contents).map_err(|_| Error::ApiKey)?.trim();
+            let authorization = bearer(api_key).ok_or(Error::ApiKey)?;
+            // Only a generated key has a known length, which reveals a half-written file.
+            let has_prefix = api_key.starts_with(KEY_PREFIX) || KEY_PREFIX.starts_with(api_key);
+            if has_prefix && api_key.len() < KEY_BYTES && is_generated.load(Ordering::Relaxed) {
+                return Err(Error::ApiKey);
+            }
+            is_generated.store(has_prefix && api_key.len() == KEY_BYTES, Ordering::Relaxed);
+            Ok(authorization)
         })?;
         Self::with(endpoints, Some(authorization))
     }

@@ -13,6 +13,7 @@ mod majority;
 mod node;
 mod region;
 mod retries;
+mod settings;
 mod silence;
 
 use std::sync::{Arc, Mutex};

@@ -1,0 +1,18 @@
+//! Invalid settings.
+
+use super::*;
+
+#[tokio::test]
+async fn a_half_written_api_key_is_ignored() {
+    let node = Node::computing(async |_| (401, r#"{"code":"unauthorized"}"#.to_owned())).await;
+    let [old, new] = ["a", "b"].map(|letter| format!("evk_{}", letter.repeat(58)));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &old).unwrap();
+    let client = Client::from_key_file([&node.url], &file).unwrap().patient();
+    for (length, expected) in [(2, &old), (61, &old), (62, &new)] {
+        std::fs::write(&file, &new[..length]).unwrap();
+        client.show("k", false).await.unwrap_err();
+        let last = node.seen().pop().unwrap();
+        assert_eq!(last.header("authorization"), format!("Bearer {expected}"));
+    }
+}
