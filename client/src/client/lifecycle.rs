@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
 use crate::reloaded::Reloaded;
+use crate::transport::secrets::Secrets;
 
 /// The nodes that `evermind dev` starts.
 const DEV_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
@@ -58,6 +59,11 @@ impl Client {
             }
             is_generated.store(has_prefix && api_key.len() == KEY_BYTES, Ordering::Relaxed);
             Ok(authorization)
+        });
+        // The key itself may have been given as the path.
+        let authorization = authorization.map_err(|error| match error {
+            Error::Environment(why) => Error::Environment(Secrets::default().redact(&why)),
+            error => error,
         })?;
         Self::with(endpoints, Some(authorization))
     }

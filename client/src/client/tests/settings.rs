@@ -16,3 +16,10 @@ async fn a_half_written_api_key_is_ignored() {
         assert_eq!(last.header("authorization"), format!("Bearer {expected}"));
     }
 }
+
+#[test]
+fn an_api_key_in_place_of_its_path_is_not_shown() {
+    let client = Client::from_key_file(["http://a"], format!("evk_{}", "a".repeat(58)));
+    let error = client.err().unwrap().to_string();
+    assert!(error.starts_with("cannot read [redacted]: "), "{error}");
+}
