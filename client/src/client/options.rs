@@ -18,7 +18,8 @@ use crate::tls::{Trust, tls_config};
 impl Client {
     /// Sets the time limit of a call (default 3 s). It counts from the end of an acquire's wait, or
     /// else from the start of the call, and includes retries, queueing, DNS and connecting. A call
-    /// that reaches it fails with a [temporary](Error::is_temporary) error.
+    /// that reaches it fails with a [temporary](Error::is_temporary) error. With a limit of 0,
+    /// calls fail with [`Error::Request`].
     ///
     /// The limit does not apply to renewals, watchers and candidates. Backups, and calls that take
     /// an endpoint, have only the [response timeout](Client::with_response_timeout).

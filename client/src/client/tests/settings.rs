@@ -23,3 +23,10 @@ fn an_api_key_in_place_of_its_path_is_not_shown() {
     let error = client.err().unwrap().to_string();
     assert!(error.starts_with("cannot read [redacted]: "), "{error}");
 }
+
+#[tokio::test]
+async fn a_timeout_of_zero_is_refused() {
+    let client = Client::new(["http://127.0.0.1:1"], "k").unwrap();
+    let outcome = client.with_timeout(Duration::ZERO).lock(&request()).await;
+    assert!(matches!(outcome, Err(Error::Request(_))));
+}
