@@ -16,6 +16,7 @@ mod nested;
 mod release;
 mod renewal;
 mod session;
+mod warning;
 
 pub use guard::{HeldLock, LockGuard};
 pub(super) use holder::Holder;

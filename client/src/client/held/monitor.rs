@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use super::lease::Lease;
+use super::warning::warn;
 use crate::client::Client;
 use crate::error::Loss;
 use crate::telemetry::{Hook, TelemetryEvent};
@@ -45,7 +46,7 @@ impl Monitor {
     /// Logs a loss and passes it to the hook, unless a loss was reported before.
     pub(super) fn report(&mut self, loss: &Loss) {
         if let Some(hook) = self.hook.take() {
-            tracing::warn!("{loss}");
+            warn(&loss.to_string());
             hook.record(&TelemetryEvent::Loss(loss));
         }
     }

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::lease::Lease;
 use super::renewal::RETRY_AFTER;
+use super::warning::warn;
 use crate::client::{Client, Role, parse};
 use crate::clock::Moment;
 use crate::error::Error;
@@ -181,9 +182,11 @@ impl Release {
             return;
         };
         if let Target::Lock { key, .. } = &self.target {
-            tracing::warn!("the release of the lock {key:?} is not confirmed: {error}");
+            warn(&format!(
+                "the release of the lock {key:?} is not confirmed: {error}"
+            ));
         } else {
-            tracing::warn!("the close of a session is not confirmed: {error}");
+            warn(&format!("the close of a session is not confirmed: {error}"));
         }
     }
 
