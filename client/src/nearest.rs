@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::route::Route;
-use crate::transport::Transport;
+use crate::transport::{Probe, Transport};
 
 /// The interval between latency probes while the client is in use. After a failover the client
 /// returns to a nearby node within this time.
@@ -56,11 +56,47 @@ impl Nearest {
             while let Some(Ok((probe, endpoint))) = probes.join_next().await {
                 answers.extend(probe.map(|probe| (probe, endpoint)));
             }
-            answers.sort_by_key(|(probe, _)| (probe.region != *region, probe.round_trip));
-            route.sort_by_key(|endpoint| {
-                let rank = answers.iter().position(|(_, other)| other == endpoint);
-                rank.unwrap_or(usize::MAX)
-            });
+            sort(&route, &region, answers);
         });
+    }
+}
+
+fn sort(route: &Route, region: &str, mut answers: Vec<(Probe, Endpoint)>) {
+    answers.sort_by_key(|(probe, _)| (probe.region != region, probe.round_trip));
+    route.sort_by_key(|endpoint| {
+        let rank = answers.iter().position(|(_, other)| other == endpoint);
+        rank.unwrap_or(usize::MAX)
+    });
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::tls::{Trust, tls_config};
+
+    #[test]
+    fn the_own_region_comes_first_then_the_fastest_node() {
+        let endpoint = |host: &str| format!("http://{host}").parse::<Endpoint>().unwrap();
+        let transport = Transport::new(None, tls_config(Trust::NoAuthority).unwrap());
+        let route = Route::new(
+            &Arc::new(transport),
+            &["down", "far", "slow", "fast"].map(endpoint),
+            0,
+        );
+        let answers = [("far", "us", 1), ("slow", "eu", 9), ("fast", "eu", 3)];
+        let answers = answers.map(|(host, region, ms)| {
+            let probe = Probe {
+                region: region.to_owned(),
+                round_trip: Duration::from_millis(ms),
+            };
+            (probe, endpoint(host))
+        });
+        sort(&route, "eu", answers.into());
+        for host in ["fast", "slow", "far", "down"] {
+            let node = route.first();
+            assert_eq!(node.endpoint().host(), host);
+            route.mark_slow(&node);
+        }
     }
 }

@@ -32,7 +32,7 @@ use crate::resolver::Resolver;
 
 pub(crate) use call::{Call, LaneKind};
 pub(crate) use connection::Connection;
-pub(crate) use direct::Download;
+pub(crate) use direct::{Download, Probe};
 pub(crate) use host::Host;
 pub(crate) use reply::{Reply, TransportError};
 
