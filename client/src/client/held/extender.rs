@@ -21,7 +21,7 @@ pub(super) struct Extender {
     uuid: String,
     fencing_token: u64,
     length: Duration,
-    /// The latest time at which the lease expires, according to the last response.
+    /// The estimated end of the lease. It determines the next extension, never the deadline.
     expires: Moment,
 }
 
@@ -77,6 +77,7 @@ impl Extender {
 impl Renew for Extender {
     async fn renew(&mut self) -> Result<Moment, Error> {
         let extend = |by_ms| self.client.extend(&self.key, &self.uuid, by_ms);
+        let expected = Moment::now().plus(self.length).max(self.expires);
         let mut outcome = extend(extend_by_ms(self.length, self.expires.left())).await;
         if let Err(Error::Refused(problem)) = &outcome
             && let Some(left_ms @ 1..) = problem.max_hold_left_ms
@@ -89,9 +90,18 @@ impl Renew for Extender {
             return Err(self.lost(Some(Code::GrantEnded), reason));
         }
         let expires_in = Duration::from_millis(extended.value.expires_in_ms);
-        self.expires = extended.received.plus(expires_in);
+        self.expires = estimate_end(expected, &extended, expires_in);
         Ok(extended.deadline())
     }
+}
+
+/// Returns the end of the lease that is closest to `expected`. A response only bounds the end, and
+/// counting from its arrival would shorten the next lease by its delay.
+fn estimate_end<T>(expected: Moment, response: &Response<T>, expires_in: Duration) -> Moment {
+    expected.clamp(
+        response.sent.plus(expires_in),
+        response.received.plus(expires_in),
+    )
 }
 
 /// Returns the ms that bring the lease back to its full length; at least 1, the API's minimum.
@@ -107,6 +117,21 @@ mod tests {
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn a_late_response_does_not_shorten_the_next_lease() {
+        let at = |since_boot_ms| Moment::at_since_boot(ms(since_boot_ms));
+        let late = Response {
+            value: (),
+            body: String::new(),
+            sent: at(0),
+            received: at(3_000),
+        };
+        assert_eq!(estimate_end(at(9_000), &late, ms(9_000)), at(9_000));
+        // The cluster has added less, or more, than expected.
+        assert_eq!(estimate_end(at(9_000), &late, ms(1_000)), at(4_000));
+        assert_eq!(estimate_end(at(9_000), &late, ms(20_000)), at(20_000));
     }
 
     #[test]
