@@ -31,6 +31,10 @@
 //! a future cancels its call, and dropping a guard releases its lock in the background. Call
 //! [`Client::close`] before the process exits, to wait for these releases.
 //!
+//! A connection belongs to the runtime that opened it. If several runtimes share a client, each
+//! must keep running or be dropped; otherwise calls are delayed or time out. Paused time
+//! (`tokio::time::pause`) is not supported, because it ends time limits at once.
+//!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow. It
 //! retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
 //! A retried operation keeps its uuid and its operation number (the
