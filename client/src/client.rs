@@ -281,9 +281,8 @@ impl Client {
         queued: Option<QueuedAcquire>,
         limit: Moment,
     ) -> Result<Reply, Error> {
-        if self.nodes.timeout.is_zero() && self.role != Role::Cleanup {
-            let why = "the timeout is 0; hint: use `Duration::MAX` for no time limit";
-            return Err(Error::Request(why.to_owned()));
+        if self.role != Role::Cleanup {
+            self.nodes.check_timeout()?;
         }
         call.traceparent = call.traceparent.or_else(|| self.nodes.hook.traceparent());
         // On the heap, to keep the future of every caller small. So are the readiness probes below.

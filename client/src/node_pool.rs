@@ -121,6 +121,14 @@ impl NodePool {
         self.route = Route::new(&self.transport, self.endpoints(), first);
     }
 
+    pub(crate) fn check_timeout(&self) -> Result<(), Error> {
+        if self.timeout.is_zero() {
+            let why = "the timeout is 0; hint: use `Duration::MAX` for no time limit";
+            return Err(Error::Request(why.to_owned()));
+        }
+        Ok(())
+    }
+
     pub(crate) fn begin_operation(&self) -> Result<Operation, Error> {
         match &self.pinned {
             Some(pinned) => pinned.begin(&self.shared.counters, Moment::now()),

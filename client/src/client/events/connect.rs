@@ -24,6 +24,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 /// After 1 s without a response, the request is also sent to the next endpoint. With a single
 /// endpoint it is sent there again, because a proxy may pass it to another node.
 pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Download>, Error> {
+    nodes.check_timeout()?;
     let mut requests = JoinSet::new();
     let mut backoff = Backoff::default();
     let mut next_at = Instant::now();

@@ -27,6 +27,9 @@ fn an_api_key_in_place_of_its_path_is_not_shown() {
 #[tokio::test]
 async fn a_timeout_of_zero_is_refused() {
     let client = Client::new(["http://127.0.0.1:1"], "k").unwrap();
-    let outcome = client.with_timeout(Duration::ZERO).lock(&request()).await;
+    let client = client.with_timeout(Duration::ZERO);
+    let event = client.watch(Watch::default()).next().await;
+    assert!(matches!(event, Err(Error::Request(_))));
+    let outcome = client.lock(&request()).await;
     assert!(matches!(outcome, Err(Error::Request(_))));
 }
