@@ -163,11 +163,17 @@ def test_a_dropped_lock_is_renewed_with_a_warning(
 
 
 def test_no_uuid_is_generated_in_advance(
-    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+    evermind_cluster: DevCluster, evermind_client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    evermind_client.acquire("a")
-    monkeypatch.setattr(os, "urandom", bytes)
-    assert evermind_client.acquire("b").uuid == "0" * 32
+    client = aio_twin(evermind_cluster, evermind_client)
+
+    async def main() -> None:
+        await asyncio.gather(client.acquire("a"), client.get("a"), client.get("a"))
+        evermind_client.acquire("b")
+        monkeypatch.setattr(os, "urandom", bytes)
+        assert (await client.acquire("c")).uuid == evermind_client.acquire("d").uuid == "0" * 32
+
+    asyncio.run(main())
 
 
 def test_errors_have_no_prefix(evermind_client: Client) -> None:

@@ -20,9 +20,10 @@ from typing import Any, TypeVar
 
 from evermind._blocking.callbacks import Callbacks
 from evermind._blocking.connection import SocketConnection
+from evermind._blocking.turnstile import Turnstile
 from evermind._blocking.waiting import PolledEvent, new_latch, wait_for_socket
 from evermind._runtime.connection import Connection, Target
-from evermind._runtime.native import Poller, WakeupSocket, is_starting, start_thread
+from evermind._runtime.native import Poller, WakeupSocket, green_library, is_starting, start_thread
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Steps, Task
 from evermind._time import now
@@ -61,6 +62,7 @@ class ThreadRuntime(Runtime):
         self._caller: Task[Any] | None = None
         self._losses = Callbacks(self.timers, _LOSS_THREADS_MAX)
         self._reports = Callbacks(self.timers, 1, _REPORTS_MAX)
+        self._turnstile = Turnstile()
         self._ended = PolledEvent()
         self._ident: int | None = None
         self._thread = start_thread("evermind", self._run)
@@ -161,13 +163,18 @@ class ThreadRuntime(Runtime):
 
     def _wait(self, task: Task[Any]) -> None:
         latch = new_latch()
-        task.on_done = latch.open
-        while not task.is_done:
-            self._check_process()
-            if self._ended.is_set() and not task.is_done:
-                task.steps.close()
-                raise self.refusal()
-            latch.wait(self._nap())
+        try:
+            self._turnstile.enter(latch)
+            # Greenlets do not compete for the GIL, and a busy one would block the turnstile.
+            task.on_done = latch.open if green_library() else partial(self._turnstile.wake, latch)
+            while not task.is_done:
+                self._check_process()
+                if self._ended.is_set() and not task.is_done:
+                    task.steps.close()
+                    raise self.refusal()
+                latch.wait(self._nap())
+        finally:
+            self._turnstile.leave(latch)
 
     def _watch(self, connection: SocketConnection) -> None:
         if self._caller and self.is_direct:

@@ -1,7 +1,6 @@
 """The acquire request, and the release of a grant that no caller uses."""
 
 import math
-import os
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -64,7 +63,7 @@ class Acquire:
         self.start = now()
         self._is_ours = not (is_plain and terms.uuid)
         self._waiter = Waiter()
-        self.uuid = self.new_uuid() if self._is_ours else str(terms.uuid)
+        self.uuid = terms.uuid or ""
 
     def succeed(self) -> None:
         """Report the grant to the hook. Runs outside the core."""
@@ -77,11 +76,6 @@ class Acquire:
             self.core.runtime.post(self.abandon)
         self._report(error)
 
-    def new_uuid(self) -> str:
-        """Return a uuid from the kernel. Clones of a snapshot would share one made in advance."""
-        suffix = os.urandom(16).hex()
-        return f"{self.terms.uuid}.{suffix}" if self.terms.uuid else suffix
-
     def abandon(self) -> None:
         """Release whatever the call may have acquired."""
         self.core.slots.leave(self._waiter)
@@ -92,6 +86,10 @@ class Acquire:
     async def send(self, session: Session | None = None) -> Granted:
         """Acquire the lock."""
         core, terms = self.core, self.terms
+        if self._is_ours:
+            # Two callers with the same uuid would both be granted the lock.
+            suffix = core.runtime.random_id()
+            self.uuid = f"{terms.uuid}.{suffix}" if terms.uuid else suffix
         body: dict[str, Any] = {**terms.body, "uuid": self.uuid}
         # The locks of a session inherit its owner.
         if session:

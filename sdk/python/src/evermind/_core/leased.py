@@ -73,10 +73,6 @@ async def take(acquire: Acquire) -> Grant:
 async def campaign(acquire: Acquire) -> Grant:
     """Acquire like `take`. A wait without a time limit also outlasts every outage."""
     acquire.overlap_after = _CANDIDATE_OVERLAP
-
-    async def attempt() -> Grant:
-        # The clean-up of the previous attempt may still release its uuid.
-        acquire.uuid = acquire.new_uuid()
+    if acquire.wait < math.inf:
         return await take(acquire)
-
-    return await (take(acquire) if acquire.wait < math.inf else acquire.core.persist(attempt))
+    return await acquire.core.persist(lambda: take(acquire))

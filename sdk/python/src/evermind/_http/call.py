@@ -139,7 +139,7 @@ class Call:
         schedule.hedges += 1
         if not attempt.is_waiting() or now() >= schedule.waits_until:
             self._request.trouble = self._request.trouble or attempt.overdue()
-            attempt.exchange.mark_slow()
+            attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
             self._send(is_repeat=True)
             return
         schedule.is_queued = True

@@ -44,9 +44,11 @@ class Exchange:
         self.may_wait = self.wanted == 1 and attempts[0].may_wait
         self._is_batch = self.wanted > 1
         self._lane = lane
+        self._lag = lane.cluster.runtime.timers.lag
         self._attempts = attempts
         self._api_key = lane.cluster.config.api_key()
-        self._connection = lane.pool.take()
+        self._is_repeat = any(attempt.is_repeat for attempt in attempts)
+        self._connection = lane.pool.take(self._is_repeat)
         request, limit = attempts[0].request, _SILENCE_MAX
         if self.may_wait:
             limit = min(request.window + (request.grace or _SILENCE_MAX), _REQUEST_MAX)
@@ -54,15 +56,14 @@ class Exchange:
 
     def start(self) -> None:
         """Send the request."""
-        cluster, is_repeat = self._lane.cluster, False
+        cluster = self._lane.cluster
         for attempt in self._attempts:
             attempt.sent = self.sent
             attempt.api_key = self._api_key
             attempt.is_single = not self._is_batch
             attempt.cancel = self._drop_one
             attempt.exchange = self
-            is_repeat |= attempt.is_repeat
-        if is_repeat:
+        if self._is_repeat:
             cluster.reporter.emit("retry")
         request = wire.encode(self._attempts, cluster.headers(self._api_key))
         self._connection.send(request, self._receive)
@@ -71,12 +72,16 @@ class Exchange:
         """Return `False` if the request has ended before its connection was open."""
         return self._connection.is_established or not self._connection.is_closed
 
-    def mark_slow(self) -> None:
+    def lag(self) -> float:
+        """Return the part of the request's age that the client has caused, and not the node."""
+        return self._lane.cluster.runtime.timers.lag - self._lag
+
+    def mark_slow(self, is_sole: bool = False) -> None:
         """Report, once, that the request is late or has failed."""
         if self._is_marked:
             return
         self._is_marked = True
-        if self.wanted or self._connection.is_closed:
+        if is_sole or self._connection.is_closed:
             # The other connections may be dead too, or lead to the same node of a load balancer.
             self._lane.pool.clear()
         self._lane.demote()

@@ -7,6 +7,8 @@ from evermind._time import now
 
 # Less than the idle timeouts of the server (75 s) and of common load balancers (60 s).
 _IDLE_MAX = 30.0
+# For a hedge or retry. A NAT may have silently dropped the idle connections to all nodes.
+_REPEAT_IDLE_MAX = 1.0
 # A connection that was used this recently is not worth a system call to check it.
 _TRUSTED_FOR = 0.05
 
@@ -20,13 +22,13 @@ class Pool:
         self._size = size
         self._idle: list[tuple[Connection, float]] = []
 
-    def take(self) -> Connection:
+    def take(self, is_repeat: bool) -> Connection:
         """Return an idle connection, or a new one."""
         while self._idle:
             connection, since = self._idle.pop()
             age = now() - since
             is_stale = connection.is_closed if age < _TRUSTED_FOR else connection.is_stale()
-            if age < _IDLE_MAX and not is_stale:
+            if age < (_REPEAT_IDLE_MAX if is_repeat else _IDLE_MAX) and not is_stale:
                 return connection
             connection.close()
         node, tls = self._node, self._cluster.config.tls

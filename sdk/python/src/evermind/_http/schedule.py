@@ -15,6 +15,8 @@ _OVERLAP_AFTER_ALONE = 24.0
 _QUEUED_AFTER = 0.5
 # A connection that breaks after this time may have hit a proxy's idle timeout.
 _IDLE_CUT_MIN = 4.0
+# The longest time by which a busy client postpones a hedge.
+_LAG_MAX = 1.0
 # A long wait is renewed this long before its window ends.
 _RENEW_BEFORE = 40.0
 # The longest pause in the hold-off after a restore, which an operator may end early.
@@ -61,7 +63,9 @@ class Schedule:
         elif self.hedges and not request.hedge:
             delay /= 2
         if not attempt.is_waiting() or attempt.sent >= self.waits_until:
-            return attempt.sent + delay
+            # Hedges would add to the load of a busy client, and move it away from a healthy node.
+            lag = attempt.exchange.lag() if attempt.exchange else 0
+            return attempt.sent + delay + min(lag, _LAG_MAX)
         if self.hedges or is_sole:
             delay = _OVERLAP_AFTER_ALONE if is_sole else _OVERLAP_AFTER
         overdue = self.waits_until + self._first_hedge

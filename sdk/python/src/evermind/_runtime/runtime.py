@@ -22,6 +22,7 @@ class Runtime(ABC):
     """True while a caller runs its own task, whose request need not wait for a batch."""
     traceparent: str | None = None
     """The trace context of the running task."""
+    _is_in_turn = False
 
     def __init__(self) -> None:
         self.pid = os.getpid()
@@ -29,6 +30,7 @@ class Runtime(ABC):
         self.connections: set[Connection] = set()
         self.tasks: set[Task[Any]] = set()
         self.on_stop: Callable[[EvermindError], object] = lambda _: None
+        self._random: list[str] = []
         self._ready: dict[Task[Any], None] = {}
         self._soon: dict[Callable[[], object], None] = {}
 
@@ -54,6 +56,19 @@ class Runtime(ABC):
         """Call `function` once, after the tasks that are ready."""
         self._soon[function] = None
 
+    def random_id(self) -> str:
+        """Return 128 bits from the kernel, in hexadecimal.
+
+        The tasks that are ready together share a system call, because each call gives up the GIL.
+        No bits are kept for a later task: clones of a memory snapshot would share them.
+        """
+        if self._random:
+            return self._random.pop()
+        if not self._is_in_turn:
+            return os.urandom(16).hex()
+        self._random = os.urandom(16 * (len(self._ready) + 1)).hex(" ", 16).split()
+        return self._random.pop()
+
     def stop(self) -> None:
         """Stop at the end of this turn."""
         self.is_stopped = True
@@ -77,8 +92,11 @@ class Runtime(ABC):
         """Run everything that is due."""
         self.timers.fire()
         while self._ready or self._soon:
+            self._is_in_turn = True
             for task in list(self._ready):
                 self._step(task)
+            self._is_in_turn = False
+            self._random.clear()
             soon, self._soon = self._soon, {}
             for function in soon:
                 function()

@@ -10,6 +10,8 @@ from evermind._time import now
 # The timeouts of the operating system stop while the machine sleeps. This bounds their delay.
 _SLEEP_MAX = 0.2
 _COMPACT_MIN = 256
+# Timers that are later than this show that the process is short of CPU time.
+_LATE_AFTER = 0.1
 
 
 class Timer:
@@ -31,6 +33,8 @@ class Timers:
     def __init__(self) -> None:
         self.due = math.inf
         """The time at which to call `fire`. Infinite in an idle client."""
+        self.lag = 0.0
+        """The total seconds for which the process was too busy to fire timers or read sockets."""
         self._heap: list[tuple[float, int, Timer]] = []
         self._order = itertools.count()
         self._compact_at = _COMPACT_MIN
@@ -48,6 +52,7 @@ class Timers:
         time, heap = now(), self._heap
         if time < self.due:
             return
+        self.lag += max(0, time - self.due - _LATE_AFTER)
         # Cancelled timers count, so that a busy caller need not wake a thread for its next timer.
         self.due = time + _SLEEP_MAX if heap else math.inf
         if len(heap) > self._compact_at:
