@@ -89,8 +89,7 @@ impl<'a> Guard<'a> {
         loop {
             let known = lease.deadline();
             self.follow(known);
-            self.watchdog.keep_running();
-            self.canary.keep_running();
+            self.watchdog.reap_children(&mut self.canary);
             tokio::select! {
                 // Events come first: the job may have finished while this process was stopped.
                 biased;

@@ -32,7 +32,7 @@ pub(in crate::lock) struct Received {
 
 /// The guard's handle to the canary. Dropping it kills that process.
 pub(in crate::lock) struct Canary {
-    helper: Helper,
+    pub(super) helper: Helper,
     /// The unanswered queries, at most one for each signal.
     pending: VecDeque<Received>,
 }
@@ -70,10 +70,6 @@ impl Canary {
         self.pending.pop_front();
         received.is_for_group = answer == [1];
         received
-    }
-
-    pub(in crate::lock) fn keep_running(&mut self) {
-        self.helper.keep_running();
     }
 }
 

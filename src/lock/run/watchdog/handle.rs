@@ -7,6 +7,7 @@ use std::time::Duration;
 use evermind_client::Moment;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout};
 
+use super::canary::Canary;
 use super::child;
 use super::helper::Helper;
 use super::messages::{self, Event, Request, Start};
@@ -68,8 +69,13 @@ impl Watchdog {
         let _ = self.helper.socket().write_all(&messages::line(request));
     }
 
-    pub(in crate::lock) fn keep_running(&mut self) {
-        self.helper.keep_running();
+    /// Resumes both helpers if they are stopped, and reaps all children: as PID 1 of a container,
+    /// this process also inherits orphans that are not part of the job.
+    pub(in crate::lock) fn reap_children(&mut self, canary: &mut Canary) {
+        child::reap_all(|pid, status| {
+            self.helper.on_change(pid, status);
+            canary.helper.on_change(pid, status);
+        });
     }
 
     /// Sends SIGKILL to the watchdog and to the job. Returns the processes that survive.

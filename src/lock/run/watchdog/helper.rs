@@ -6,8 +6,9 @@ use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
+use rustix::process::WaitStatus;
 use tokio::io::AsyncReadExt as _;
 
 /// Dropping it kills the process.
@@ -48,15 +49,15 @@ impl Helper {
         outcome.ok().filter(|count| *count > 0)
     }
 
-    /// Resumes the process if SIGSTOP has stopped it.
-    pub(super) fn keep_running(&mut self) {
-        let Some(pid) = self.pid else { return };
-        match waitpid(pid, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)) {
-            Ok(WaitStatus::StillAlive) => {}
-            Ok(WaitStatus::Stopped(..)) => {
-                let _ = kill(pid, Signal::SIGCONT);
-            }
-            _ => self.pid = None,
+    /// Handles a change of any child. Resumes the process if SIGSTOP has stopped it.
+    pub(super) fn on_change(&mut self, pid: Pid, status: WaitStatus) {
+        if self.pid != Some(pid) || status.continued() {
+            return;
+        }
+        if status.stopped() {
+            let _ = kill(pid, Signal::SIGCONT);
+        } else {
+            self.pid = None;
         }
     }
 

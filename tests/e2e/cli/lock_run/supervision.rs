@@ -1,6 +1,7 @@
 //! The processes of a job finish under the lock, and never outlive its lease.
 
 use std::os::unix::process::ExitStatusExt as _;
+use std::process::Command;
 use std::thread;
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSTOP, SIGTERM};
@@ -10,7 +11,9 @@ use serde_json::{Value, json};
 
 use super::job::Job;
 use super::{ENDS_WITHIN, LOST};
-use crate::cli::scripted_node::{extended, obliging};
+use crate::cli::scripted_node::{Node, extended, obliging};
+use crate::harness::command::Running;
+use crate::harness::process::evermind;
 use crate::harness::until;
 
 fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
@@ -22,6 +25,16 @@ fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
 
 fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
     obliging(path, body).filter(|_| path != "/lock/extend")
+}
+
+/// Runs a bash script that gets the binary as `$0`, and asserts that it succeeds.
+fn assert_script_succeeds(node: &Node, script: &str) {
+    let mut bash = Command::new("bash");
+    bash.args(["-c", script])
+        .arg(evermind().get_program())
+        .env("EVERMIND_BASE_URL", &node.url);
+    let ended = Running::start(bash).end(ENDS_WITHIN);
+    assert!(ended.status.success(), "{ended:?}");
 }
 
 #[test]
@@ -140,4 +153,11 @@ fn the_signal_that_kills_a_script_reaches_its_tool_once() {
         assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
         assert_eq!((job.sigterm_count("a"), job.count("release")), (1, 1));
     });
+}
+
+#[test]
+fn a_child_outside_the_job_is_reaped() {
+    let script = r#"sleep 60 &
+        exec "$0" lock run k --api-key evk -- sh -c "kill $!; while kill -0 $!; do sleep 0.05; done""#;
+    assert_script_succeeds(&Node::new(healthy), script);
 }
