@@ -2,9 +2,12 @@
 //! signal that reaches both processes was sent to the whole group.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ffi::{CStr, OsStr};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
 use std::process::{ExitCode, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +20,8 @@ use signal_hook::consts::FORBIDDEN;
 use super::helper::Helper;
 use crate::lock::run::platform::{self, Platform};
 
+/// The process name. If `pkill evermind` matched it, that signal would not be forwarded.
+const NAME: &CStr = c"signal-canary";
 /// Time for a signal to reach all processes of a group. systemd signals them one by one.
 const DELIVERY_TIME: Duration = Duration::from_millis(25);
 
@@ -40,6 +45,7 @@ pub(in crate::lock) struct Canary {
 impl Canary {
     pub(in crate::lock) fn start(platform: Platform) -> io::Result<Self> {
         let mut command = platform.this_program("canary")?;
+        command.arg0(OsStr::from_bytes(NAME.to_bytes()));
         command.stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self {
             helper: Helper::start(command)?,
@@ -74,7 +80,7 @@ impl Canary {
 }
 
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
-    platform::set_name(c"evermind-canary");
+    platform::set_name(NAME);
     answer_queries().map_err(|error| Failure::new(format!("cannot record signals: {error}")))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -161,3 +161,15 @@ fn a_child_outside_the_job_is_reaped() {
         exec "$0" lock run k --api-key evk -- sh -c "kill $!; while kill -0 $!; do sleep 0.05; done""#;
     assert_script_succeeds(&Node::new(healthy), script);
 }
+
+#[test]
+fn a_signal_to_the_processes_named_evermind_reaches_the_command() {
+    Job::test(healthy, "--lease 1m", "exec sleep 60", |job, guard| {
+        job.pid("command");
+        let mut pkill = Command::new("pkill");
+        pkill.args(["-P", &guard.pid().to_string(), "-f", "evermind"]);
+        assert!(pkill.status().unwrap().success());
+        guard.signal(SIGTERM);
+        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+    });
+}
