@@ -25,14 +25,15 @@ impl Link {
             is_open: true,
         };
         let stdin = messages::receive_descriptor(&link.socket)?;
-        let mut start: Start = loop {
-            if let Some(start) = messages::take(&mut link.received)? {
-                break start;
-            }
+        // The message may have megabytes, so only the new bytes are searched.
+        let mut searched = 0;
+        while !link.received[searched..].contains(&b'\n') {
+            searched = link.received.len();
             if !link.read() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-        };
+        }
+        let mut start: Start = messages::take(&mut link.received)?.expect("the line is complete");
         // The guard may have extended the lease while this process started.
         link.socket.set_nonblocking(true)?;
         while link.read() {}
