@@ -10,6 +10,7 @@ use evermind_process::exit::{self, Failure};
 use evermind_process::say;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+use tokio::time::{Instant, timeout_at};
 
 use super::held::{Begun, Held};
 use super::job_control::JobControl;
@@ -18,13 +19,15 @@ use super::outcome::RunOutcome;
 use super::platform::Platform;
 use super::processes;
 use super::schedule::{KillSchedule, SHORT_GRACE, Timing};
-use super::signals::Signals;
-use super::watchdog::{Canary, Event, Exit, Received, Request, Start, Watchdog};
+use super::signals::{self, Signals};
+use super::watchdog::{Canary, Event, Received, Request, Start, Watchdog};
 
 /// Maximum sleep between lease checks. Timers stop while the machine is suspended; leases do not.
 const TICK: Duration = Duration::from_millis(200);
 /// Time after which this process takes over from the watchdog, from when SIGKILL was due.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for the thread that reads signals to pass one on.
+const LATE_SIGNAL_TIMEOUT: Duration = Duration::from_millis(100);
 const NO_RESPONSE: &str = "no response in time";
 const STOPPED: &str = "the process was stopped, or got no response, for too long";
 
@@ -40,6 +43,8 @@ pub(super) struct Guard<'a> {
     command: Option<Pid>,
     /// True once the watchdog has reported that it waits for processes that the command left.
     is_lingering: bool,
+    /// True once a signal has asked the job to end.
+    was_interrupted: bool,
     outcome: RunOutcome,
 }
 
@@ -79,6 +84,7 @@ impl<'a> Guard<'a> {
             control,
             command: None,
             is_lingering: false,
+            was_interrupted: false,
             outcome: RunOutcome::default(),
         })
     }
@@ -95,6 +101,7 @@ impl<'a> Guard<'a> {
                 biased;
                 event = self.watchdog.next() => match event {
                     Some(Event::Done(leftovers)) => {
+                        self.read_late_signals().await;
                         self.outcome.leftovers = leftovers;
                         self.outcome.held_until = Some(self.schedule.kill_at());
                         return Ok(self.outcome);
@@ -103,11 +110,7 @@ impl<'a> Guard<'a> {
                     None => break,
                 },
                 received = self.canary.next() => self.on_signal(received),
-                signal = self.signals.next() => {
-                    if signal != Signal::SIGCHLD {
-                        self.canary.ask(signal, self.command.is_none());
-                    }
-                }
+                signal = self.signals.next() => self.on_arrival(signal),
                 () = lease.moved(known) => {}
                 () = tokio::time::sleep(TICK) => {
                     if Moment::now() >= self.schedule.kill_at().plus(WATCHDOG_TIMEOUT) {
@@ -168,20 +171,40 @@ impl<'a> Guard<'a> {
         Ok(())
     }
 
+    /// Handles a signal before the canary has answered. By then the job may have died of it.
+    fn on_arrival(&mut self, signal: Signal) {
+        if signal != Signal::SIGCHLD {
+            self.canary.ask(signal, self.command.is_none());
+        }
+        if self.is_lingering && signals::interrupts(signal) {
+            self.outcome.interrupt(signal);
+        }
+    }
+
     fn on_signal(&mut self, received: Received) {
-        use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
         self.control.on_signal(received, &self.watchdog);
         let signal = received.signal;
-        if !self.is_lingering || !matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) {
+        if !signals::interrupts(signal) {
             return;
         }
-        // An interrupted job has not succeeded.
-        if self.outcome.exit == Some(Exit::Code(0)) {
-            self.outcome.exit = Some(Exit::Signal(signal as i32));
+        // A command that has exited may have handled an earlier signal, or a signal to the group.
+        if !self.was_interrupted && !received.is_for_group {
+            self.outcome.interrupt(signal);
         }
+        self.was_interrupted = true;
         // The background processes of a script ignore SIGINT.
-        if signal == SIGINT && io::stderr().is_terminal() {
+        if self.is_lingering && signal == Signal::SIGINT && io::stderr().is_terminal() {
             self.watchdog.request(&Request::StopLingering);
+        }
+    }
+
+    /// Waits for a signal to the group that has ended the background processes, but is still unread.
+    async fn read_late_signals(&mut self) {
+        let until = Instant::now() + LATE_SIGNAL_TIMEOUT;
+        while self.is_lingering
+            && let Ok(signal) = timeout_at(until, self.signals.next()).await
+        {
+            self.on_arrival(signal);
         }
     }
 

@@ -26,6 +26,13 @@ pub(super) struct RunOutcome {
 }
 
 impl RunOutcome {
+    /// Replaces the command's success, because its background processes were interrupted.
+    pub(super) fn interrupt(&mut self, signal: Signal) {
+        if self.exit == Some(Exit::Code(0)) {
+            self.exit = Some(Exit::Signal(signal as i32));
+        }
+    }
+
     /// Returns the command's status, or fails if the job was cut short.
     pub(super) fn conclude(
         self,

@@ -34,6 +34,12 @@ pub(super) fn terminates(signal: Signal) -> bool {
     !stops(signal) && !HARMLESS.contains(&signal)
 }
 
+/// Returns `true` if the signal usually asks a job to end.
+pub(super) fn interrupts(signal: Signal) -> bool {
+    use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+    matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM)
+}
+
 pub(super) struct Signals {
     received: mpsc::Receiver<Signal>,
     /// Signals that were blocked at startup. The command inherits this mask.

@@ -173,3 +173,17 @@ fn a_signal_to_the_processes_named_evermind_reaches_the_command() {
         assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
     });
 }
+
+#[test]
+fn a_job_whose_background_process_is_interrupted_does_not_succeed() {
+    Job::test(healthy, "--lease 3s", "sleep 60 &", |job, guard| {
+        job.await_exit("command");
+        // The wait must have lasted for more than 1 s.
+        let before = job.count("extend");
+        until("three extensions", ENDS_WITHIN, || {
+            (job.count("extend") >= before + 3).then_some(())
+        });
+        killpg(Pid::from_raw(guard.pid().cast_signed()), SIGTERM).unwrap();
+        assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
+    });
+}
