@@ -195,6 +195,9 @@ pub(crate) struct Connection {
         help = "File that contains the API key [env: EVERMIND_API_KEY_FILE=]"
     )]
     api_key_file: Option<PathBuf>,
+    /// The key as it was first read. The file may be a pipe, which can be read only once.
+    #[arg(skip)]
+    given_api_key: OnceLock<Option<String>>,
 }
 
 impl Connection {
@@ -210,8 +213,12 @@ impl Connection {
 
     /// Reads the API key from a flag, or else from an environment variable.
     pub(super) fn given_api_key(&self) -> Result<Option<String>, Failure> {
+        if let Some(key) = self.given_api_key.get() {
+            return Ok(key.clone());
+        }
         let flags = (self.api_key.clone(), self.api_key_file.clone());
-        secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)
+        let key = secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)?;
+        Ok(self.given_api_key.get_or_init(|| key).clone())
     }
 
     pub(crate) fn has_api_key_flag(&self) -> bool {

@@ -187,3 +187,10 @@ fn a_job_whose_background_process_is_interrupted_does_not_succeed() {
         assert_eq!(guard.end(ENDS_WITHIN).status.signal(), Some(SIGTERM as i32));
     });
 }
+
+#[test]
+fn session_run_takes_its_api_key_from_a_pipe() {
+    let node = Node::new(|_, _| Some((403, json!({ "code": "forbidden", "message": "reached" }))));
+    let script = r#""$0" session run --api-key-file <(echo evk) -- true 2>&1 | grep reached"#;
+    assert_script_succeeds(&node, script);
+}
