@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use evermind_client::Moment;
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout};
 
 use super::canary::Canary;
@@ -14,6 +15,9 @@ use super::messages::{self, Event, Request, Start};
 use crate::lock::run::members::{KILL_TIMEOUT, Members, are_unkillable};
 use crate::lock::run::platform::Platform;
 use crate::lock::run::processes::Process;
+
+/// Maximum time for which a dying watchdog delays SIGKILL to the job.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(50);
 
 pub(in crate::lock) struct Watchdog {
     helper: Helper,
@@ -80,7 +84,11 @@ impl Watchdog {
 
     /// Sends SIGKILL to the watchdog and to the job. Returns the processes that survive.
     pub(in crate::lock) fn kill_with_job(mut self, command: Option<Pid>) -> Vec<Process> {
-        self.helper.kill();
+        // The watchdog's exit orphans the job's process group. If that group were already stopped,
+        // it would get SIGHUP, and die before its children in other groups are found.
+        if let Some(pid) = self.helper.kill() {
+            await_exit(pid);
+        }
         let mut members = Members::new(self.platform, command);
         let until = Moment::now().plus(KILL_TIMEOUT);
         while !members.are_gone(child::reap_all(|_, _| {})) {
@@ -91,5 +99,13 @@ impl Watchdog {
             std::thread::sleep(Duration::from_millis(5));
         }
         Vec::new()
+    }
+}
+
+fn await_exit(child: Pid) {
+    let until = Moment::now().plus(EXIT_TIMEOUT);
+    let is_alive = || waitpid(child, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive);
+    while is_alive() && Moment::now() < until {
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
