@@ -29,9 +29,8 @@ export class LeasedGrant extends Grant {
   /** Cancels the extensions in progress. Created by the first, because an abort is expensive. */
   #over: AbortController | undefined;
   #deadline!: Moment;
-  /** The remaining lease in the newest response, in ms, and the arrival of that response (monotonic). */
-  #left!: number;
-  #received!: number;
+  /** The estimated end of the lease (monotonic). It determines the next extension, never the deadline. */
+  #expiry = Infinity;
   #extending: Promise<void> | undefined;
   #extendAgainAt = -Infinity;
   #trouble: unknown;
@@ -91,13 +90,14 @@ export class LeasedGrant extends Grant {
   /** @internal */
   protected expiresBy(): number {
     // An extension without a response may have filled the lease.
-    return Math.max(this.#received + this.#left, monotonic() + this.#lease);
+    return Math.max(this.#expiry, monotonic() + this.#lease);
   }
 
   #renew({ sent, received }: Reply, waited: number, expiresIn: number): void {
     this.#deadline = deadline(sent, waited, expiresIn);
-    this.#left = expiresIn;
-    this.#received = received.monotonic;
+    // A response only bounds the end. Counting from its arrival would shorten the next lease by its delay.
+    const expected = Math.max(this.#expiry, sent.monotonic + expiresIn);
+    this.#expiry = Math.min(expected, received.monotonic + expiresIn);
   }
 
   /** Acts on the current time, and sets the timer for the next renewal or the deadline. */
@@ -134,9 +134,8 @@ export class LeasedGrant extends Grant {
   }
 
   async #extend(): Promise<void> {
-    // Extend by the time used since the last extension, so that at most one lease remains. Counting
-    // from the arrival of the response underestimates that time, which is safe.
-    const unused = Math.max(0, this.#left - (monotonic() - this.#received));
+    // Extend by the time used since the last extension, so that at most one lease remains.
+    const unused = Math.max(0, this.#expiry - monotonic());
     const extendBy = Math.max(1, Math.floor(Math.min(this.#lease, FILL_MAX) - unused));
     // A lease that the cluster does not fill is due again at once.
     this.#extendAgainAt = monotonic() + Math.min(EXTEND_INTERVAL_MIN, this.#lease / 3);
@@ -175,6 +174,7 @@ export class LeasedGrant extends Grant {
         this.lose(undefined);
         return;
       }
+      this.#expiry += extendBy;
       this.#renew(reply, 0, expiresIn);
       this.#trouble = undefined;
     } catch (error) {
