@@ -19,8 +19,8 @@ final class LeasedHold extends Hold implements Renewal.Target {
   private final Renewal renewal;
   private final Duration lease;
 
-  /** The latest time at which the lease expires, counted from the arrival of the last reply. */
-  private Moment expiresBy;
+  /** The estimated end of the lease. It determines the next extension, never the deadline. */
+  private Moment expiry;
 
   private long askedMs;
 
@@ -30,14 +30,14 @@ final class LeasedHold extends Hold implements Renewal.Target {
     lease =
         Durations.ofMillis(
             grant.body().getObject("config").getDouble("lease", expiresIn.toMillis()));
-    expiresBy = Moment.after(expiresIn);
+    expiry = Moment.after(expiresIn);
     renewal = new Renewal(core.transport, this, loss, lease, grant);
   }
 
   @Override
   public Call renewal(boolean isConfirmation) {
     // Add only the time used, so that a crashed holder never blocks others for more than a lease.
-    Duration used = min(lease, FILL_MAX).minus(expiresBy.remaining());
+    Duration used = min(lease, FILL_MAX).minus(expiry.remaining());
     return extend(isConfirmation ? 1 : used.toMillis());
   }
 
@@ -55,7 +55,7 @@ final class LeasedHold extends Hold implements Renewal.Target {
     } else {
       renewal.record(reply);
       if (failure == null) {
-        expiresBy = Moment.after(reply.time("expiresIn"));
+        expiry = estimateExpiry(reply);
       }
     }
   }
@@ -73,6 +73,15 @@ final class LeasedHold extends Hold implements Renewal.Target {
   @Override
   void stop() {
     renewal.stop();
+  }
+
+  /** A reply only bounds the end. Counting from its arrival would shorten the next lease. */
+  private Moment estimateExpiry(Reply reply) {
+    Duration expiresIn = reply.time("expiresIn");
+    Moment earliest = reply.sent().plus(expiresIn);
+    Moment latest = Moment.after(expiresIn);
+    Moment expected = expiry.plus(Duration.ofMillis(askedMs));
+    return earliest.isAfter(expected) ? earliest : Moment.earlier(expected, latest);
   }
 
   private Call extend(long byMs) {
