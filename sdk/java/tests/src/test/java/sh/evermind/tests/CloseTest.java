@@ -99,6 +99,25 @@ class CloseTest {
   }
 
   @Test
+  void secondCloseWaitsForTheReleases(DevCluster cluster, Evermind other) throws Exception {
+    Evermind evermind = cluster.builder().build();
+    CountDownLatch closing = new CountDownLatch(1);
+    evermind
+        .lock(LockRequest.of("second").withLease(HOUR))
+        .onLost(
+            loss -> {
+              evermind.close();
+              closing.countDown();
+            });
+    Thread first = new Thread(evermind::close);
+    first.start();
+    closing.await();
+    evermind.close();
+    assertTrue(other.get("second").isEmpty());
+    first.join();
+  }
+
+  @Test
   void closedClientIsGarbage(DevCluster cluster) throws Exception {
     WeakReference<Telemetry> hook = hookOfAClosedClient(cluster);
     until(

@@ -7,7 +7,11 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import sh.evermind.internal.http.Call;
@@ -42,7 +46,11 @@ public final class Core {
   final TimerGroup<Release> releases;
   Waiter.Queues waiters;
   private final Monitor monitor;
-  private final AtomicBoolean isClosed = new AtomicBoolean();
+  private final AtomicReference<Thread> firstCloser = new AtomicReference<>();
+  private final CompletableFuture<Void> closed = new CompletableFuture<>();
+
+  /** The threads that wait until the first call of {@link #close} has ended. */
+  private final Set<Thread> laterClosers = ConcurrentHashMap.newKeySet();
 
   public Core(Transport transport, String prefix, String owner, boolean checksReentry) {
     this.transport = transport;
@@ -78,10 +86,22 @@ public final class Core {
 
   /** Closes the client from an application thread. */
   public void close() {
-    if (isClosed.getAndSet(true)) {
-      return;
-    }
     Thread closer = Thread.currentThread();
+    if (firstCloser.compareAndSet(null, closer)) {
+      try {
+        shutDown(closer);
+      } finally {
+        closed.complete(null);
+      }
+    } else if (closer != firstCloser.get() && !monitor.pools.owns(closer)) {
+      // The process may exit after this call. A callback cannot wait: the first call waits for it.
+      laterClosers.add(closer);
+      closed.join();
+      laterClosers.remove(closer);
+    }
+  }
+
+  private void shutDown(Thread closer) {
     Moment end = Moment.after(transport.timeout);
     Moment holdersEnd = Moment.after(min(HOLDERS_MAX, scale(transport.timeout, 2.0 / 3)));
     List<Hold> held = new ArrayList<>();
@@ -93,7 +113,12 @@ public final class Core {
             open.addAll(sessions.snapshot());
             beginClose(closer);
           });
-      await(holdersEnd, () -> areReleased(held, closer));
+      await(
+          holdersEnd,
+          () -> {
+            releaseForLaterClosers(held);
+            return areReleased(held, closer);
+          });
       monitor.enter(() -> closeUnused(open, held));
       await(end, () -> transport.isIdle() && releases.size() == 0);
     } finally {
@@ -121,6 +146,14 @@ public final class Core {
       }
     }
     sessions.snapshot().forEach(session -> session.lose(Failure.CLOSED));
+  }
+
+  private void releaseForLaterClosers(List<Hold> held) {
+    for (Thread closer : laterClosers) {
+      held.stream()
+          .filter(hold -> hold.release == null && hold.acquisition.acquirer == closer)
+          .forEach(Hold::release);
+    }
   }
 
   private boolean areReleased(List<Hold> held, Thread closer) {

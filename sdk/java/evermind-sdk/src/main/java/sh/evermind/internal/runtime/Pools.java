@@ -71,6 +71,10 @@ public final class Pools {
     return thread;
   }
 
+  public synchronized boolean owns(Thread thread) {
+    return threads.contains(thread);
+  }
+
   /** Replaces dead threads. An executor tries that only once, which fails if the heap is full. */
   public void revive() {
     for (ThreadPoolExecutor executor : executors) {
