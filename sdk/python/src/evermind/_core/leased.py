@@ -21,8 +21,10 @@ class LeasedGrant(Grant):
     def __init__(self, acquire: Acquire, granted: Granted) -> None:
         super().__init__(acquire, granted)
         self._lease = granted.config.get("lease", granted.expires_ms) / 1000
-        # Counted from the response, which underestimates the time used.
         self._expires = now() + granted.expires_ms / 1000
+        """The latest time at which the lease ends."""
+        self._estimated_end = self._expires
+        """Determines the next extension, never the deadline."""
         self._call_end = acquire.start + acquire.wait + self.core.config.timeout
         self._renewal = Renewal(self.core, self._lease, granted.deadline, self)
 
@@ -48,7 +50,7 @@ class LeasedGrant(Grant):
     async def renew(self, by_ms: int = 0) -> float:
         """Extend the lease, and return the new deadline."""
         self.warn_if_dropped()
-        unused = max(0, self._expires - now())
+        unused = max(0, self._estimated_end - now())
         by_ms = by_ms or max(1, int((min(self._lease, _FILL_MAX) - unused) * 1000))
         body = {"key": self.keys[0], "uuid": self.uuid, "extendBy": by_ms}
         try:
@@ -62,6 +64,9 @@ class LeasedGrant(Grant):
         if token != self.granted.token:
             raise LockLost("its uuid has another grant", "lock_lost")
         self._expires = now() + expires_ms / 1000
+        # Counting from the arrival of the response would shorten the next lease by its delay.
+        earliest = attempt.sent + expires_ms / 1000
+        self._estimated_end = min(max(self._estimated_end + by_ms / 1000, earliest), self._expires)
         return deadline(attempt.sent, expires_ms)
 
 
