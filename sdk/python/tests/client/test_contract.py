@@ -6,6 +6,7 @@ import math
 import os
 import pickle
 import threading
+from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest.mock import Mock
@@ -16,6 +17,7 @@ import evermind
 from evermind import Client
 from evermind._blocking.connection import SocketConnection
 from evermind._http.backoff import Budget
+from evermind._http.operations import ClientId, Operation
 from evermind.testing import DevCluster
 
 from .support import PATIENCE, aio_twin, eventually
@@ -193,3 +195,14 @@ def test_pickling_copies_the_settings_but_no_grant(evermind_client: Client) -> N
 
 def test_the_version_is_the_package_version() -> None:
     assert evermind.__version__ == importlib.metadata.version("evermind-sdk")
+
+
+def test_a_clean_up_settles_its_acquire_in_an_overfull_client_id() -> None:
+    client = ClientId()
+    operations = [Operation(deque(), 1, client) for _ in range(41)]
+    # The acquire has the number 2.
+    for operation in operations[1::2]:
+        operation.settle()
+    ranges = operations[-1].header().split(";")[1].split(",")
+    assert "2-2" in ranges
+    assert len(ranges) == 16

@@ -81,7 +81,8 @@ class Operation:
                 if number > previous + 1:
                     ranges.append(f"{previous + 1}-{number - 1}")
                 previous = number
-            header += ";" + ",".join(ranges[-_RANGES_MAX:])
+            # Clean-ups can overfill an id. Their acquires had room, so are in the lowest ranges.
+            header += ";" + ",".join(ranges[:_RANGES_MAX])
         return header if client.is_known else header + ";open"
 
     def answered(self) -> None:
