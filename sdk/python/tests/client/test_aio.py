@@ -6,6 +6,7 @@ import pytest
 
 import evermind
 from evermind import aio
+from evermind._time import now
 from evermind.testing import DevCluster
 
 from .support import PATIENCE, aio_twin, eventually
@@ -184,3 +185,30 @@ def test_cancelling_all_tasks_twice_still_releases(
 
     asyncio.run(main())
     eventually(lambda: evermind_client.get("k") is None)
+
+
+def test_responses_count_after_the_loop_was_blocked(monkeypatch: pytest.MonkeyPatch) -> None:
+    keys = "abc"
+    writers: list[asyncio.StreamWriter] = []
+
+    def respond_and_block() -> None:
+        for writer in writers:
+            writer.write(b'HTTP/1.1 404 \r\nContent-Length: 25\r\n\r\n{"code":"lock_not_found"}')
+            writer.close()
+        for name, module in list(sys.modules.items()):
+            if name.startswith("evermind.") and hasattr(module, "now"):
+                monkeypatch.setattr(module, "now", lambda: now() + PATIENCE)
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writers.append(writer)
+        if len(writers) == len(keys):
+            respond_and_block()
+
+    async def main() -> None:
+        async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+            url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            async with aio.Client([url], api_key="k", timeout=PATIENCE) as client:
+                assert not any(await asyncio.gather(*map(client.get, keys)))
+
+    asyncio.run(main())

@@ -29,6 +29,7 @@ class Call:
     _is_forgotten = False
     """True if an attempt may have taken effect under a client id that has expired."""
     _has_mismatched = False
+    _has_caught_up = False
     _gone: EvermindError | None = None
 
     def __init__(
@@ -57,6 +58,8 @@ class Call:
                 is_hopeless = due >= schedule.expires and not self._attempts
                 end = schedule.waits_until if is_hopeless else schedule.expires
                 if time >= end:
+                    if await self._catch_up():
+                        continue
                     raise self._gone or request.trouble or self._newest.overdue()
                 if time < due:
                     await self._waiter.until(min(due, end))
@@ -68,6 +71,19 @@ class Call:
         finally:
             for attempt in self._attempts:
                 attempt.stop()
+
+    async def _catch_up(self) -> bool:
+        """Wait once for responses that may be unread. Return `False` if there can be none."""
+        delay = self._cluster.runtime.catch_up
+        is_behind = any(each.exchange and each.exchange.lag() for each in self._attempts)
+        if self._has_caught_up or not (delay and is_behind):
+            return False
+        self._has_caught_up = True
+        for attempt in self._attempts:
+            if not attempt.exchange:
+                attempt.stop()
+        await self._waiter.until(now() + delay)
+        return True
 
     def _send(self, is_repeat: bool, is_free: bool = False, node: Node | None = None) -> None:
         request, operation, schedule = self._request, self._operation, self._schedule

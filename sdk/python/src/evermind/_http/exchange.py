@@ -100,6 +100,13 @@ class Exchange:
             self.wanted -= 1
 
     def _expire(self) -> None:
+        runtime = self._lane.cluster.runtime
+        if runtime.catch_up and self.lag():
+            self._timer = runtime.timers.call_at(now() + runtime.catch_up, self._time_out)
+        else:
+            self._time_out()
+
+    def _time_out(self) -> None:
         self._connection.close()
         self._receive(TimeoutError("timed out"))
 

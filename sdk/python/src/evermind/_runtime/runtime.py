@@ -22,6 +22,8 @@ class Runtime(ABC):
     """True while a caller runs its own task, whose request need not wait for a batch."""
     traceparent: str | None = None
     """The trace context of the running task."""
+    catch_up = 0.0
+    """The seconds that a time limit waits for unread responses, if the timers have been late."""
     _is_in_turn = False
 
     def __init__(self) -> None:

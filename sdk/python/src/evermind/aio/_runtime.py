@@ -25,6 +25,8 @@ _CHECK_EVERY = 0.2
 class LoopRuntime(Runtime):
     """Runs the core in callbacks of the loop, so cancelling all tasks interrupts no release."""
 
+    # After the loop was blocked, its first callback fires the timers of all connections.
+    catch_up = 0.02
     _alarm: asyncio.TimerHandle | None = None
     _alarm_at = math.inf
     _is_scheduled = False
