@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 use super::platform::Platform;
-use super::process_table::{self, ProcessStat, READ_TIMEOUT};
+use super::process_table::{self, LAST_READ_TIMEOUT, ProcessStat};
 use super::processes::Process;
 
 /// Maximum time to wait for processes to exit after SIGKILL.
@@ -90,7 +90,7 @@ impl Members {
                 let _ = killpg(*group, Signal::SIGSTOP);
             }
         }
-        let targets = self.list(READ_TIMEOUT);
+        let targets = self.list(LAST_READ_TIMEOUT);
         self.signal(&targets, Signal::SIGKILL);
         targets
     }

@@ -16,6 +16,8 @@ use super::processes::Process;
 
 /// Maximum time to wait for ps(1).
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time to wait for it before a job is terminated. A process that this list misses escapes.
+pub(super) const LAST_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProcessStat {

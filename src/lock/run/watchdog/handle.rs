@@ -16,8 +16,8 @@ use crate::lock::run::members::{KILL_TIMEOUT, Members, are_unkillable};
 use crate::lock::run::platform::Platform;
 use crate::lock::run::processes::Process;
 
-/// Maximum time for which a dying watchdog delays SIGKILL to the job.
-const EXIT_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum time for which a dying watchdog delays SIGKILL to a job that is a process group.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(in crate::lock) struct Watchdog {
     helper: Helper,
@@ -86,7 +86,9 @@ impl Watchdog {
     pub(in crate::lock) fn kill_with_job(mut self, command: Option<Pid>) -> Vec<Process> {
         // The watchdog's exit orphans the job's process group. If that group were already stopped,
         // it would get SIGHUP, and die before its children in other groups are found.
-        if let Some(pid) = self.helper.kill() {
+        if let Some(pid) = self.helper.kill()
+            && self.platform == Platform::Posix
+        {
             await_exit(pid);
         }
         let mut members = Members::new(self.platform, command);

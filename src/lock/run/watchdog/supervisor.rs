@@ -11,7 +11,7 @@ use super::messages::{Event, Request, Start};
 use super::running::RunningJob;
 use crate::lock::run::leftovers::Leftovers;
 use crate::lock::run::members::{KILL_TIMEOUT, are_unkillable};
-use crate::lock::run::process_table::{ProcessStat, READ_TIMEOUT};
+use crate::lock::run::process_table::{LAST_READ_TIMEOUT, ProcessStat, READ_TIMEOUT};
 use crate::lock::run::processes::Process;
 use crate::lock::run::schedule::{KillSchedule, SHORT_GRACE};
 
@@ -120,12 +120,18 @@ impl Supervisor {
     /// Sends SIGTERM to the processes that have not had it, unless SIGKILL is already due.
     fn lose(&mut self) {
         self.is_lost = true;
-        if !self.timeout().is_zero() {
+        let kill_at = self.schedule.kill_at();
+        if !kill_at.left().is_zero() {
+            // SIGTERM would kill the parents that lead to unlisted processes. So a slow `ps` may
+            // use up the grace period, and then only SIGKILL follows.
+            let timeout = kill_at.left().min(LAST_READ_TIMEOUT);
             let targets = match self.phase {
-                Phase::Running | Phase::Lingering { .. } => self.job.members.list(self.timeout()),
-                _ => self.job.list(self.timeout()).1,
+                Phase::Running | Phase::Lingering { .. } => self.job.members.list(timeout),
+                _ => self.job.list(timeout).1,
             };
-            self.job.terminate(&targets);
+            if kill_at.left() > TICK_AT_THE_END {
+                self.job.terminate(&targets);
+            }
         }
         self.phase = Phase::Terminating {
             since: Moment::now(),
