@@ -21,8 +21,8 @@ interface Target {
 
 /**
  * Creates a sender that speaks HTTP/1.1 on `node:net` and `node:tls`, because the HTTP libraries take
- * more CPU time than the rest of the client (docs/internals/lab/typescript-transport.md). It follows
- * no redirect, and repeats no request: after a reset, the request may have taken effect.
+ * more CPU time than the rest of the client (docs/internals/lab/2026-12-29-typescript-client.md).
+ * It follows no redirect, and repeats no request: after a reset, the request may have taken effect.
  */
 export function overSockets(trust: Trust): Sender {
   const context = secureContext(trust);
