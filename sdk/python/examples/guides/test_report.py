@@ -26,7 +26,7 @@ def test_skips_the_report_while_another_worker_sends_it(evermind_client: Client)
     assert sent == [1, 2, 3]
 
 
-def test_stops_when_the_lock_is_lost(evermind_cluster: DevCluster, evermind_client: Client) -> None:
+def test_stops_when_the_lock_is_lost(evermind_cluster: DevCluster) -> None:
     endpoints = evermind_cluster.endpoints
     api_key = create_api_key(evermind_cluster.info["licenceKey"], endpoints, permissions=["force"])
     sent: list[int] = []
@@ -37,6 +37,7 @@ def test_stops_when_the_lock_is_lost(evermind_cluster: DevCluster, evermind_clie
             operator.force_release(held.key, held.fencing_token)
         assert held.lost.wait(30)
 
-    with pytest.raises(LockLost):
-        send_report(evermind_client, "globex", send_and_lose_lock)
+    # Without a prefix, so that both clients have the same name for the lock.
+    with evermind_cluster.client() as client, pytest.raises(LockLost):
+        send_report(client, "globex", send_and_lose_lock)
     assert sent == [1]
