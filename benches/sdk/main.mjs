@@ -113,11 +113,13 @@ async function stop() {
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stop().then(() => process.exit(1)));
 
 try {
+  // Builds block the event loop, so they come before the first connection.
   const command = language.build();
+  const other = options.baseline && (await import(resolve(options.baseline, 'benches/sdk/languages.mjs')));
+  const baseline = other?.LANGUAGES[options.language].build();
   for (const system of systems) clients.set(system, await startClient(command, system));
-  if (options.baseline) {
-    const other = await import(resolve(options.baseline, 'benches/sdk/languages.mjs'));
-    clients.set('baseline', await startClient(other.LANGUAGES[options.language].build(), 'evermind'));
+  if (baseline) {
+    clients.set('baseline', await startClient(baseline, 'evermind'));
     systems.push('baseline');
   }
   for (const client of clients.values()) {
