@@ -113,7 +113,8 @@ func (s *scheduler) advance() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	must(s.t, s.clock.BlockUntilContext(ctx, s.jobs))
-	s.clock.Advance(time.Hour)
+	// If the clock stands exactly at a tick, gocron 2.23 can schedule that tick again and again.
+	s.clock.Advance(time.Hour + time.Millisecond)
 }
 
 // runs waits for the outcome of each job, and counts the jobs that ran.
