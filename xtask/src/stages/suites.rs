@@ -56,9 +56,7 @@ pub(super) fn unit(workspace: &Workspace, _: Extent) -> Result<Found> {
     if workspace.has("cargo-nextest") {
         nextest(workspace, &targets, &[])?;
     } else {
-        // Many tests wait on sockets, and only one test binary runs at a time.
-        let threads = 3 * std::thread::available_parallelism().map_or(1, usize::from);
-        cargo_test(workspace, &targets, &[&format!("--test-threads={threads}")])?;
+        cargo_test_in_halves(workspace, &targets)?;
     }
     Ok(Found::Passed(format!("{count} tests")))
 }
@@ -102,7 +100,7 @@ fn end_to_end(workspace: &Workspace, is_chosen: fn(&str) -> bool) -> Result<Foun
             // Without a name, every test would run.
             if !names.is_empty() {
                 names.push(threads);
-                result = result.and(cargo_test(workspace, &target, &names));
+                result = result.and(run_tests(cargo_test(workspace, &target, &names)));
             }
         }
         result?;
@@ -139,13 +137,35 @@ fn runner(workspace: &Workspace, subcommand: &[&str]) -> Command {
     command
 }
 
-fn cargo_test(workspace: &Workspace, targets: &[&str], arguments: &[&str]) -> Result<()> {
+fn cargo_test(workspace: &Workspace, targets: &[&str], arguments: &[&str]) -> Command {
     let mut command = runner(workspace, &["test"]);
     command
         .args(targets)
         .args(TEST_OPTIONS)
         .arg("--quiet")
         .args(arguments);
+    command
+}
+
+/// Runs two halves of `targets` at once, because cargo runs one test binary at a time, and its
+/// longest test leaves the other cores idle. The output of the second half follows the first's.
+fn cargo_test_in_halves(workspace: &Workspace, targets: &[&str]) -> Result<()> {
+    // Many tests wait on sockets.
+    let threads = 2 * std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = format!("--test-threads={threads}");
+    // A target is two arguments.
+    let (first, second) = targets.split_at(targets.len() / 4 * 2);
+    let mut second = cargo_test(workspace, second, &[&threads]);
+    let second = std::thread::spawn(move || second.output());
+    let first = run_tests(cargo_test(workspace, first, &[&threads]));
+    let second = second.join().expect("running a command does not panic")?;
+    print!("{}", String::from_utf8_lossy(&second.stdout));
+    eprint!("{}", String::from_utf8_lossy(&second.stderr));
+    ensure!(second.status.success(), "see \"failures:\" above");
+    first
+}
+
+fn run_tests(mut command: Command) -> Result<()> {
     let status = process::status(&mut command)?;
     ensure!(status.success(), "see \"failures:\" above");
     Ok(())
