@@ -20,6 +20,7 @@ mod batch;
 mod cluster;
 mod code;
 mod events;
+pub mod headers;
 mod history;
 mod licences;
 mod lock_admin;

@@ -1,0 +1,16 @@
+//! The headers of the leader preference and of accepted releases.
+
+/// The request header of RFC 7240. The only supported preference is [`RESPOND_ASYNC`].
+pub const PREFER: &str = "prefer";
+
+/// The response header of RFC 7240. With [`RESPOND_ASYNC`], it marks a 202 as an acceptance.
+pub const PREFERENCE_APPLIED: &str = "preference-applied";
+
+/// Asks the leader to send the head of a release's response before the release is committed.
+pub const RESPOND_ASYNC: &str = "respond-async";
+
+/// The response header with which the leader invites clients. Its value is [`THIS_NODE`].
+pub const EVERMIND_PREFER: &str = "evermind-prefer";
+
+/// The value of [`EVERMIND_PREFER`].
+pub const THIS_NODE: &str = "this-node";
