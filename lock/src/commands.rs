@@ -16,7 +16,7 @@ mod classify;
 mod detach_node;
 mod extend;
 mod force;
-mod idempotency;
+pub(crate) mod idempotency;
 mod reattach;
 mod release;
 mod request;

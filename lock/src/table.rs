@@ -9,6 +9,7 @@ use crate::outcome::{Decision, Event};
 use crate::state::State;
 use crate::transition::Transition;
 
+mod acceptance;
 mod changes;
 mod deadlocks;
 mod details;
@@ -21,6 +22,7 @@ mod snapshot;
 #[cfg(test)]
 mod snapshot_tests;
 
+pub use self::acceptance::Acceptable;
 pub use deadlocks::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
 pub use read::AttachmentState;
 pub use restored::Restoration;

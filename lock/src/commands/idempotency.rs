@@ -30,12 +30,15 @@ pub(super) fn authorize(
 /// Returns `true` if the caller's tenant has all the deduplication records that its quotas allow.
 /// The limit is doubled for the extend of a holder or waiter, and tripled for its release, so that
 /// requests of clients that hold nothing cannot cost a client its lock.
-fn is_capped(
+pub(crate) fn is_capped(
     state: &State,
     caller: &Caller,
     operation: OperationKind,
     claim: Option<(&Resource, &Holder)>,
 ) -> bool {
+    if !caller.has_quota || state.cluster_version() < CLUSTER_VERSION_3 {
+        return false;
+    }
     let count = state.requests.count_of(&caller.identity) as u128;
     let max = state.accounts.request_records_max(&caller.identity);
     let exists = |(resource, holder)| {
@@ -64,9 +67,7 @@ pub(super) fn look_up(
     };
     let now_ms = t.now_ms();
     let scope = (&caller.identity, caller.prefix.as_ref());
-    let is_capped = caller.has_quota
-        && t.state.cluster_version() >= CLUSTER_VERSION_3
-        && is_capped(t.state, caller, operation, claim);
+    let is_capped = is_capped(t.state, caller, operation, claim);
     t.state
         .requests
         .look_up(scope, operation, idempotency, is_capped, now_ms)

@@ -221,3 +221,11 @@ pub const fn text_bytes(len: usize) -> usize {
 
 // A grant stores its attempts in 16 bits. Renewing a wait never raises them above this product.
 const _: () = assert!(KEYS_PER_REQUEST_MAX * (1 + RETRY_ATTEMPTS_MAX as usize) < 1 << 16);
+
+/// The time in ms that a grant must have left for its release to be accepted before the commit.
+/// With less, the grant could expire first.
+pub const ACCEPTED_LEFT_MS_MIN: u64 = 1_000;
+
+/// The most time in ms that a grant may have left for its release to be accepted before the commit.
+/// If the leader and the client then both fail, the lock stays held for this long.
+pub const ACCEPTED_LEFT_MS_MAX: u64 = 60_000;

@@ -107,15 +107,17 @@ impl Accounts {
         (self.next_licence, self.next_key)
     }
 
-    /// Authenticates an API key, checks its access to `lock`, and records its use.
-    pub(crate) fn caller(
-        &mut self,
+    /// Authenticates an API key, and checks its access to `lock`. Also returns the time of the
+    /// key's last recorded use.
+    #[inline]
+    pub(crate) fn authenticate(
+        &self,
         key: KeyId,
         permission: Permission,
         lock: Option<&Key>,
         wall_ms: u64,
-    ) -> Result<Caller, Refusal> {
-        let known = self.index.keys.get_mut(&key);
+    ) -> Result<(Caller, Option<u64>), Refusal> {
+        let known = self.index.keys.get(&key);
         let known = known.ok_or(Refusal::Unauthorized)?;
         let licence = self.licences.get(&known.licence);
         let licence = licence.ok_or(Refusal::Unauthorized)?;
@@ -140,10 +142,21 @@ impl Accounts {
             prefix,
             has_quota: licence.limit.is_some(),
         };
+        Ok((caller, known.used_ms))
+    }
+
+    /// Authenticates an API key, checks its access to `lock`, and records its use.
+    pub(crate) fn caller(
+        &mut self,
+        key: KeyId,
+        permission: Permission,
+        lock: Option<&Key>,
+        wall_ms: u64,
+    ) -> Result<Caller, Refusal> {
+        let (caller, used_ms) = self.authenticate(key, permission, lock, wall_ms)?;
         // Recorded rarely: each change is a record for the next checkpoint.
-        if known
-            .used_ms
-            .is_none_or(|ms| wall_ms.abs_diff(ms) >= LAST_USE_EVERY_MS)
+        if used_ms.is_none_or(|ms| wall_ms.abs_diff(ms) >= LAST_USE_EVERY_MS)
+            && let Some(known) = self.index.keys.get_mut(&key)
         {
             known.used_ms = Some(wall_ms);
             let hash = known.hash;

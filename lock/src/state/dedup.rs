@@ -1,5 +1,7 @@
 //! Deduplication of retried requests, by idempotency key or by sequence number.
 
+use std::ops::Range;
+
 use self::clients::Clients;
 use self::idempotency::IdempotencyRecords;
 use self::record::{Answer, DedupRecord, Lookup, RequestSlot, RequestState, SlotAt};
@@ -59,6 +61,34 @@ impl Requests {
             RequestName::Client(operation) => {
                 let clients = &mut self.clients;
                 clients.look_up(identity, &operation, request.fingerprint, is_capped, now_ms)
+            }
+        }
+    }
+
+    /// Returns `true` if [`Self::look_up`] would find `request` new at any cluster time in
+    /// `during_ms`, and have room for it.
+    pub(crate) fn is_new(
+        &self,
+        (identity, prefix): (&IdentityId, Option<&Key>),
+        operation: OperationKind,
+        request: &Idempotency,
+        during_ms: Range<u64>,
+    ) -> bool {
+        match &request.name {
+            RequestName::Key(key) => {
+                let id = IdempotencyId {
+                    identity: identity.clone(),
+                    operation,
+                    key: key.clone(),
+                };
+                let id = self.keys.id_of(id, prefix);
+                let found = self
+                    .keys
+                    .look_up(id, request.fingerprint, false, during_ms.start);
+                matches!(found, Ok(Lookup::New(_)))
+            }
+            RequestName::Client(operation) => {
+                self.clients.is_new(identity, operation, during_ms.end)
             }
         }
     }

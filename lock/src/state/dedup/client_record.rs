@@ -133,6 +133,11 @@ impl ClientRecord {
         Ok(None)
     }
 
+    /// Returns `true` if [`Self::look_up`] would find `sequence` new, and have room for it.
+    pub(super) fn is_new(&self, sequence: u64) -> bool {
+        !self.is_settled(sequence) && self.operation(sequence).is_none() && self.has_room()
+    }
+
     fn has_room(&self) -> bool {
         self.operations.len() < CLIENT_OPERATIONS_MAX || {
             let waits = self.operations.iter().filter(|(_, kept)| kept.is_open());

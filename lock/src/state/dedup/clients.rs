@@ -204,6 +204,41 @@ impl Clients {
         })))
     }
 
+    /// Returns `true` if [`Self::look_up`] would find `operation` new at any time until `until_ms`,
+    /// and have room for it.
+    pub(super) fn is_new(
+        &self,
+        identity: &IdentityId,
+        operation: &ClientOperation,
+        until_ms: u64,
+    ) -> bool {
+        let client = ClientKey {
+            identity: identity.clone(),
+            client: operation.client,
+        };
+        let is_new = match self.records.get(&client) {
+            Some(record) => !record.is_forgotten(until_ms) && record.is_new(operation.sequence),
+            None => {
+                self.is_recent(operation.opened_ms, until_ms) && self.has_room_for_client(identity)
+            }
+        };
+        is_new
+            && !operation.settled.contains(operation.sequence)
+            && (self.index.operations).has_room(identity, 1, CLIENT_OPERATIONS_IN_ALL_MAX)
+    }
+
+    fn is_recent(&self, opened_ms: Option<u64>, now_ms: u64) -> bool {
+        let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
+        crate::mutant!(LateOpening: let arrived_ms = arrived_ms.map(|_| now_ms));
+        arrived_ms.is_some_and(|ms| now_ms.saturating_sub(ms) <= CLIENT_OPENING_MS)
+    }
+
+    fn has_room_for_client(&self, identity: &IdentityId) -> bool {
+        let clients = &self.index.clients;
+        clients.own(identity) < CLIENTS_PER_IDENTITY_MAX
+            && clients.has_room(identity, 1, CLIENTS_MAX)
+    }
+
     /// Creates a client's deduplication record. `opened_ms` is the time at which a node received
     /// the client's first request. If that is too long ago, the request is refused: it may be a
     /// delayed duplicate from a client whose record has already expired.
@@ -213,17 +248,11 @@ impl Clients {
         opened_ms: Option<u64>,
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        let arrived_ms = opened_ms.map(|ms| self.log_gap.arrival_ms(ms));
-        crate::mutant!(LateOpening: let arrived_ms = arrived_ms.map(|_| now_ms));
-        arrived_ms
-            .filter(|ms| now_ms.saturating_sub(*ms) <= CLIENT_OPENING_MS)
-            .ok_or(Refusal::ClientExpired)?;
+        if !self.is_recent(opened_ms, now_ms) {
+            return Err(Refusal::ClientExpired);
+        }
         self.remove(client);
-        let clients = &self.index.clients;
-        let identity = &client.identity;
-        if clients.own(identity) >= CLIENTS_PER_IDENTITY_MAX
-            || !clients.has_room(identity, 1, CLIENTS_MAX)
-        {
+        if !self.has_room_for_client(&client.identity) {
             return Err(Refusal::LimitReached(Limit::Clients));
         }
         let record = ClientRecord::new(self.next_number, now_ms);
