@@ -1,5 +1,6 @@
 //! [`Node`], the public interface of a running node.
 
+mod acceptance;
 mod backup;
 mod lock_snapshot;
 pub(super) mod metrics;
@@ -23,6 +24,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use self::resources::Resources;
+use super::config::Timing;
 use super::consensus::Raft;
 use super::membership::history_store::HistoryStore;
 use super::reads::read_barrier::ReadBarrier;
@@ -55,7 +57,7 @@ pub(super) struct Inner {
     pub(super) write_limits: WriteLimits,
     /// True once a linearizable read has succeeded since the start.
     pub(super) is_caught_up: Arc<AtomicBool>,
-    pub(super) timing: &'static str,
+    pub(super) timing: Timing,
     pub(super) executor: Arc<dyn BlockingExecutor>,
     pub(super) queued_listings: Pool,
     pub(super) listings: RoundRobin,

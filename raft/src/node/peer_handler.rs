@@ -27,7 +27,7 @@ use super::leader::transfer::transfer;
 use super::membership::history_store::HistoryStore;
 use super::membership::joining::by_name;
 use super::membership::seeds::{describe, describe_to_old, succession_of};
-use super::reads::read_index::confirmed;
+use super::reads::read_index::read_log_id;
 use super::shared::{Append, LeaderHint, StopReason};
 use super::state::NodeState;
 use super::writes::writer::Forwarded;
@@ -226,8 +226,8 @@ impl PeerHandler for Handler {
             // majority.
             let mut stalled = self.state.leadership.disk_stalled.subscribe();
             let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
-            let endpoint = &self.endpoint;
-            let entry = confirmed(&self.raft, &endpoint.heartbeats, endpoint.config.read_index);
+            let state = &self.state;
+            let entry = read_log_id(&self.raft, &self.endpoint, &state.replica, &state.writer);
             let Some(entry) = entry.await else {
                 self.state.leadership.in_doubt.notify_one();
                 return Err(self.not_leader());

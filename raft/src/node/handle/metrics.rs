@@ -19,6 +19,8 @@ pub struct NodeMetrics {
     pub grants: u64,
     /// Number of locks released by their holders.
     pub releases: u64,
+    /// Number of releases that this node accepted before their commit.
+    pub accepted_releases: u64,
     /// Number of locks whose leases expired.
     pub expiries: u64,
     /// Number of locks that were force-released.
@@ -44,6 +46,7 @@ impl Node {
         self.read_local(|table| NodeMetrics {
             grants: counted(&counters.grants),
             releases: counted(&counters.releases),
+            accepted_releases: counted(&counters.accepted_releases),
             expiries: counted(&counters.expiries),
             forced_releases: counted(&counters.forced_releases),
             leader_changes: counted(&state.leadership.changes),

@@ -157,7 +157,7 @@ impl Node {
             global_prefix,
             cluster_version,
             joint: membership.membership().get_joint_config().len() > 1,
-            timing: self.inner.timing,
+            timing: self.inner.timing.profile,
             hold_off: Duration::from_millis(hold_off_ms),
             date_ms: self.read_local(LockTable::wall_ms),
             disk_stalled,

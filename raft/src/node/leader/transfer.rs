@@ -44,6 +44,7 @@ pub(crate) async fn transfer(
     if to == me {
         return Ok(());
     }
+    let _in_progress = directory.transfers.subscribe();
     if wanted.is_some() {
         check_responds(raft, to).await?;
     }

@@ -132,6 +132,7 @@ impl Node {
         let read_barrier = ReadBarrier::start(
             Arc::clone(&state.replica),
             Arc::clone(&state.leadership),
+            Arc::clone(&state.writer),
             raft.clone(),
             peers.clone(),
         );
@@ -145,7 +146,7 @@ impl Node {
             histories,
             read_barrier,
             is_caught_up: Arc::default(),
-            timing: timing.profile,
+            timing,
             executor: Arc::clone(&environment.executor),
             queued_listings: Pool::new(QUEUED_LISTINGS),
             listings: RoundRobin::default(),

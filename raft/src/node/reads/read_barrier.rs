@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::read_index::confirmed;
+use super::read_index::read_log_id;
 use crate::api::NodeError;
 use crate::node::consensus::Raft;
 use crate::node::shared::{LeaderHint, Leadership, Replica};
-use crate::node::writes::writer::LEADER_WAIT_MAX;
+use crate::node::writes::writer::{LEADER_WAIT_MAX, Writer};
 use crate::peer::PeerClient;
 
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -32,11 +32,12 @@ impl ReadBarrier {
     pub(crate) fn start(
         replica: Arc<Replica>,
         leadership: Arc<Leadership>,
+        writer: Arc<Writer>,
         raft: Raft,
         peers: PeerClient,
     ) -> Self {
         let (reads, queue) = mpsc::unbounded_channel();
-        tokio::spawn(run(replica, leadership, raft, peers, queue));
+        tokio::spawn(run(replica, leadership, writer, raft, peers, queue));
         Self { reads }
     }
 
@@ -59,6 +60,7 @@ impl ReadBarrier {
 async fn run(
     replica: Arc<Replica>,
     leadership: Arc<Leadership>,
+    writer: Arc<Writer>,
     raft: Raft,
     peers: PeerClient,
     mut queue: mpsc::UnboundedReceiver<Done>,
@@ -67,7 +69,7 @@ async fn run(
     while queue.recv_many(&mut batch, usize::MAX).await > 0 {
         // Reads that arrive from here on wait for the next confirmation: this one may have read the
         // commit index before the writes that they must see.
-        let result = confirm(&replica, &leadership, &raft, &peers).await;
+        let result = confirm(&replica, &leadership, &writer, &raft, &peers).await;
         evermind_lock::mutant!(ReadJoinsRound: while let Ok(late) = queue.try_recv() { batch.push(late); });
         for done in batch.drain(..) {
             // The client may have disconnected.
@@ -79,6 +81,7 @@ async fn run(
 async fn confirm(
     replica: &Replica,
     leadership: &Leadership,
+    writer: &Writer,
     raft: &Raft,
     peers: &PeerClient,
 ) -> Result<(), NodeError> {
@@ -87,7 +90,7 @@ async fn confirm(
     loop {
         let leader = *changes.borrow_and_update();
         // 1. Get a commit index from a leader that a majority has confirmed since the read arrived.
-        if let Some(index) = read_index(leader, raft, peers).await {
+        if let Some(index) = read_index(leader, replica, writer, raft, peers).await {
             // 2. Wait until this node has applied it. Any node can serve the read then.
             let mut applied = replica.applied.subscribe();
             let reached = timeout_at(deadline, applied.wait_for(|applied| *applied >= index)).await;
@@ -110,13 +113,18 @@ async fn confirm(
     }
 }
 
-async fn read_index(leader: LeaderHint, raft: &Raft, peers: &PeerClient) -> Option<u64> {
+async fn read_index(
+    leader: LeaderHint,
+    replica: &Replica,
+    writer: &Writer,
+    raft: &Raft,
+    peers: &PeerClient,
+) -> Option<u64> {
     match leader {
         LeaderHint::None | LeaderHint::NotServing { .. } => None,
         LeaderHint::Local { .. } => {
             evermind_lock::mutant!(DeposedLeaderRead: return openraft::async_runtime::WatchReceiver::borrow_watched(&raft.metrics()).last_applied.map(|id| id.index));
-            let endpoint = peers.endpoint();
-            let entry = confirmed(raft, &endpoint.heartbeats, endpoint.config.read_index).await?;
+            let entry = read_log_id(raft, peers.endpoint(), replica, writer).await?;
             Some(entry.index)
         }
         // The transport applies the timeout.

@@ -18,15 +18,30 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::timeout;
 
 use crate::node::consensus::Raft;
-use crate::peer::HeartbeatAcks;
+use crate::node::shared::Replica;
+use crate::node::writes::writer::Writer;
+use crate::peer::{HeartbeatAcks, PeerEndpoint};
+
+/// Returns the log id that a node must apply before it serves a read, so that the read sees every
+/// committed entry and every accepted release. `None` if this node cannot confirm its leadership.
+pub(crate) async fn read_log_id(
+    raft: &Raft,
+    endpoint: &PeerEndpoint,
+    replica: &Replica,
+    writer: &Writer,
+) -> Option<LogId> {
+    let accepted = writer.flush_accepted();
+    let entry = confirmed(raft, &endpoint.heartbeats, endpoint.config.read_index).await?;
+    let Some(accepted) = accepted else {
+        return Some(entry);
+    };
+    accepted.await?;
+    replica.table.progress().last_applied.max(Some(entry))
+}
 
 /// Runs `ReadIndex` on the leader: returns the log id that a node must apply before it serves a
 /// read. `None` if a majority does not confirm this node's leadership within the timeout.
-pub(crate) async fn confirmed(
-    raft: &Raft,
-    acks: &HeartbeatAcks,
-    within: Duration,
-) -> Option<LogId> {
+async fn confirmed(raft: &Raft, acks: &HeartbeatAcks, within: Duration) -> Option<LogId> {
     let mut acks = acks.subscribe();
     let confirm = async {
         // This sends the heartbeats. The entry is one of the leader's own term.

@@ -10,6 +10,7 @@ use evermind_lock::lock_event::{LockChange, LockEvent};
 pub(crate) struct Counters {
     pub(crate) grants: AtomicU64,
     pub(crate) releases: AtomicU64,
+    pub(crate) accepted_releases: AtomicU64,
     pub(crate) expiries: AtomicU64,
     pub(crate) forced_releases: AtomicU64,
 }

@@ -23,6 +23,8 @@ pub(crate) struct PeerDirectory {
     pub(crate) log_throttle: PeerLogThrottle,
     /// Notified when this node's snapshot could not be read, or a peer rejected it.
     pub(crate) snapshot_failed: Notify,
+    /// Has a receiver for each leadership transfer to a peer that is in progress.
+    pub(crate) transfers: watch::Sender<()>,
 }
 
 impl PeerDirectory {
@@ -34,6 +36,7 @@ impl PeerDirectory {
             preferences: watch::Sender::default(),
             log_throttle: PeerLogThrottle::default(),
             snapshot_failed: Notify::new(),
+            transfers: watch::Sender::default(),
         }
     }
 

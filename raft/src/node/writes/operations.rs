@@ -10,6 +10,7 @@
 //! - An acquire that is cancelled before its first decision stays in `cancelled` until it can no
 //!   longer take effect. If it does, its grant or its queue position is released.
 
+mod accepted;
 mod applied;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,9 @@ use evermind_lock::command::{Action, Attachment, Claim, Command, KeyId, NodeId, 
 use evermind_lock::details::{AcquireDetails, DetailedDecision};
 use evermind_lock::limits::OPEN_OPERATIONS_MAX;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use self::accepted::Accepted;
 pub(crate) use self::applied::FollowUps;
 
 use crate::api::NodeError;
@@ -111,6 +114,7 @@ pub(crate) struct Operations {
     cancelled_permits: BTreeMap<u64, (Permit, Duration)>,
     /// An upper bound on the number of `waits` with `is_unconfirmed` set.
     unconfirmed: usize,
+    accepted: Accepted,
     is_stopped: bool,
 }
 
@@ -127,6 +131,7 @@ impl Operations {
             cancelled: BTreeMap::new(),
             cancelled_permits: BTreeMap::new(),
             unconfirmed: 0,
+            accepted: Accepted::default(),
             is_stopped: false,
         }
     }
@@ -224,6 +229,34 @@ impl Operations {
         if let Some(open) = self.slot(sequence) {
             open.permit = permit;
         }
+    }
+
+    /// Marks the newest operation as an accepted release, which must be proposed by `held_until`.
+    pub(crate) fn accept(&mut self, sequence: u64, held_until: Instant) {
+        self.accepted.newest = sequence;
+        self.accepted.held_until.get_or_insert(held_until);
+    }
+
+    /// Returns the time by which [`Self::take_accepted`] must be called, if releases are held.
+    pub(crate) fn held_until(&self) -> Option<Instant> {
+        self.accepted.held_until
+    }
+
+    /// Ends the hold. Returns, in order, the unsent operations up to the newest accepted release,
+    /// including those that Raft has rejected.
+    pub(crate) fn take_accepted(&mut self) -> impl Iterator<Item = u64> {
+        self.accepted.held_until = None;
+        (self.answered_below..=self.accepted.newest)
+            .zip(&self.open)
+            .filter(|(_, slot)| slot.as_ref().is_some_and(|open| open.sent.is_none()))
+            .map(|(sequence, _)| sequence)
+    }
+
+    /// If an accepted release may be open, returns the newest one, and a channel that gets a message
+    /// once it and all before it have finished.
+    pub(crate) fn after_accepted(&mut self) -> Option<(OpId, oneshot::Receiver<()>)> {
+        let newest = self.accepted.newest;
+        (newest >= self.answered_below).then(|| (self.id(newest), self.accepted.subscribe()))
     }
 
     /// Resolves when an acquire waits in the queue of its lock, with the index of the log entry
@@ -416,6 +449,7 @@ impl Operations {
             self.open.pop_front();
             self.answered_below += 1;
         }
+        self.accepted.finished_below(self.answered_below);
         // The proposer finds the newly opened ones at its next sweep.
         self.open_next_internal();
         open

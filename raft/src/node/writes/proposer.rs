@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::types::{Proposal, ProposalResponder, TypeConfig};
+use futures_util::future::OptionFuture;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
+use tokio::time::sleep_until;
 
 use super::inflight::{InflightLimit, InflightPermit};
 use super::writer::{Forwarded, ProposerQueue, Writer};
@@ -37,6 +39,7 @@ pub(crate) async fn run(
     sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let inflight = Arc::new(InflightLimit::default());
     let mut sequences = Vec::with_capacity(BATCH_MAX);
+    let mut accepted = Vec::new();
     let mut forwarded = Vec::new();
     let mut rejected = Vec::new();
     let mut sweeps = true;
@@ -56,6 +59,7 @@ pub(crate) async fn run(
             sweep.reset();
         }
         sweeps = has_work || is_full;
+        let hold = OptionFuture::from(writer.lock().held_until().map(sleep_until));
 
         // 2. Collect the operations to send. Due ones are sent again. New ones may have been sent
         //    by a sweep already, and are not sent twice.
@@ -73,6 +77,8 @@ pub(crate) async fn run(
                 }
                 resend = false;
             }
+            () = writer.held.notified() => continue,
+            Some(()) = hold, if !is_full => resend = false,
             () = inflight.freed(), if is_full => continue,
             count = queue.rejected.recv_many(&mut rejected, BATCH_MAX) => if count == 0 { return },
             _ = sweep.tick(), if sweeps => {
@@ -96,46 +102,79 @@ pub(crate) async fn run(
         let queued = queue.forwarded.len();
         forwarded.extend(from_fn(|| queue.forwarded.try_recv().ok()).take(queued));
 
-        // 3. Send them to the current leader.
-        for command in forwarded.drain(..) {
-            propose_forwarded(&writer, &raft, command, inflight.enter()).await;
+        // 3. Send them to the current leader. Accepted releases are collected last and sent first,
+        //    so that no command that arrived after one of them overtakes it.
+        accepted.clear();
+        accepted.extend(writer.lock().take_accepted());
+        if resend && !accepted.is_empty() {
+            sequences.retain(|sequence| accepted.binary_search(sequence).is_err());
         }
         let leader = writer.leader();
-        if sequences.is_empty() || leader == LeaderHint::None {
-            continue;
-        }
-        let command = |sequence| {
-            let mut operations = writer.lock();
-            let is_wanted = resend || !operations.is_sent(sequence);
-            is_wanted.then(|| operations.send(sequence, leader, writer.clock.since_boot()))?
+        let sender = Sender {
+            writer: &writer,
+            raft: &raft,
+            peers: &peers,
+            inflight: &inflight,
+            leader,
         };
+        for &sequence in &accepted {
+            sender.send(sequence, false).await;
+        }
+        for command in forwarded.drain(..) {
+            // After a change of the leader, the other node resends its command.
+            if leader == (LeaderHint::Local { term: command.term }) {
+                propose_forwarded(&writer, &raft, command, inflight.enter()).await;
+            }
+        }
         for &sequence in &sequences {
-            let Some(command) = command(sequence) else {
-                continue;
-            };
-            match leader {
-                LeaderHint::None => unreachable!("commands are sent only when a leader is known"),
-                LeaderHint::Local { term } => {
-                    let on_result = {
-                        let writer = Arc::clone(&writer);
-                        let permit = inflight.enter();
-                        move |is_rejected: bool| {
-                            if is_rejected {
-                                writer.lock().sending_rejected(sequence);
-                            }
-                            drop(permit);
+            sender.send(sequence, resend).await;
+        }
+    }
+}
+
+/// Sends the operations of one batch.
+struct Sender<'a> {
+    writer: &'a Arc<Writer>,
+    raft: &'a Raft,
+    peers: &'a PeerClient,
+    inflight: &'a Arc<InflightLimit>,
+    leader: LeaderHint,
+}
+
+impl Sender<'_> {
+    /// Sends an operation of this node. One that is on its way is sent again only with `resend`.
+    async fn send(&self, sequence: u64, resend: bool) {
+        let writer = self.writer;
+        let command = {
+            let mut operations = writer.lock();
+            if self.leader == LeaderHint::None || (!resend && operations.is_sent(sequence)) {
+                return;
+            }
+            operations.send(sequence, self.leader, writer.clock.since_boot())
+        };
+        let Some(command) = command else { return };
+        match self.leader {
+            LeaderHint::None => unreachable!("commands are sent only when a leader is known"),
+            LeaderHint::Local { term } => {
+                let on_result = {
+                    let writer = Arc::clone(writer);
+                    let permit = self.inflight.enter();
+                    move |is_rejected: bool| {
+                        if is_rejected {
+                            writer.lock().sending_rejected(sequence);
                         }
-                    };
-                    if !propose(&writer.clock, &raft, term, command, on_result).await {
-                        writer.lock().sending_rejected(sequence);
+                        drop(permit);
                     }
+                };
+                if !propose(&writer.clock, self.raft, term, command, on_result).await {
+                    writer.lock().sending_rejected(sequence);
                 }
-                LeaderHint::Remote { leader, .. } => {
-                    forward(&writer, &peers, leader, sequence, &command);
-                }
-                LeaderHint::NotServing { leader, .. } => {
-                    forward_without_reply(&peers, leader, command);
-                }
+            }
+            LeaderHint::Remote { leader, .. } => {
+                forward(writer, self.peers, leader, sequence, &command)
+            }
+            LeaderHint::NotServing { leader, .. } => {
+                forward_without_reply(self.peers, leader, command)
             }
         }
     }
@@ -149,9 +188,7 @@ fn due(writer: &Writer, queue: &mut ProposerQueue) -> Vec<u64> {
     operations.due(writer.leader(), writer.clock.since_boot())
 }
 
-/// Proposes a command forwarded by another node. Drops the command if this node is no longer the
-/// leader of the term in which it accepted the command. The other node then resends the command to
-/// the new leader.
+/// Proposes a command forwarded by another node, and queues it again if Raft rejects it.
 async fn propose_forwarded(
     writer: &Arc<Writer>,
     raft: &Raft,
@@ -159,9 +196,6 @@ async fn propose_forwarded(
     permit: InflightPermit,
 ) {
     let Forwarded { term, command } = forwarded.clone();
-    if writer.leader() != (LeaderHint::Local { term }) {
-        return;
-    }
     let shared = Arc::clone(writer);
     let on_result = move |is_rejected| {
         if is_rejected {

@@ -1,5 +1,6 @@
 //! Submits operations to the proposer, and answers them when this node applies their entries.
 
+mod accept;
 mod applied;
 mod submit;
 #[cfg(test)]
@@ -13,7 +14,7 @@ use evermind_lock::command::{Action, Command, NodeId, OpId};
 use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::StateMachineHandle;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 pub(crate) use self::submit::{LEADER_WAIT_MAX, Submitted};
 use super::operations::Operations;
@@ -43,6 +44,8 @@ pub(crate) struct Writer {
     /// Locked while the table is locked, so never read the table while holding this mutex.
     operations: Mutex<Operations>,
     unsent: mpsc::UnboundedSender<u64>,
+    /// Tells the proposer to read [`Operations::held_until`] again.
+    pub(super) held: Notify,
     forwarded: mpsc::Sender<Forwarded>,
     rejected: mpsc::UnboundedSender<Forwarded>,
     log_throttle: PeerLogThrottle,
@@ -78,6 +81,7 @@ impl Writer {
             has_replayed: AtomicBool::new(false),
             operations: Mutex::new(Operations::new(node, incarnation)),
             unsent,
+            held: Notify::new(),
             forwarded,
             rejected,
             log_throttle: PeerLogThrottle::default(),

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Writer;
 use crate::api::NodeError;
 use crate::node::shared::LeaderHint;
-use crate::node::writes::operations::{Answer, AnswerReceiver};
+use crate::node::writes::operations::{Answer, AnswerReceiver, Operations};
 use crate::node::writes::write_limits::{Admitted, ConcurrencyLimit};
 
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -67,7 +67,13 @@ impl Writer {
         action: Action,
         admitted: Admitted,
     ) -> Result<Decision, NodeError> {
-        let mut submitted = self.submit(action, admitted, Duration::ZERO, None, |_| None)?;
+        let submitted = self.submit(action, admitted, Duration::ZERO, None, |_| None)?;
+        self.decision(submitted).await
+    }
+
+    /// Waits for the decision of an operation that never waits for a lock. Dropping the future does
+    /// not cancel the operation.
+    pub(crate) async fn decision(&self, mut submitted: Submitted) -> Result<Decision, NodeError> {
         let answer = self.answer(&mut submitted).await.unwrap_or_else(|| {
             self.lock().cancel(submitted.id.sequence);
             submitted.close(NodeError::Unknown)
@@ -93,6 +99,25 @@ impl Writer {
         send_within: Option<Duration>,
         attachment: impl FnOnce(OpId) -> Option<Attachment>,
     ) -> Result<Submitted, NodeError> {
+        let submitted = self.open(action, admitted, window, send_within, |operations, id| {
+            if let Some(attachment) = attachment(id) {
+                operations.attach(attachment);
+            }
+        })?;
+        self.propose(submitted.id);
+        Ok(submitted)
+    }
+
+    /// Works like [`Self::submit`], but does not wake the proposer. Calls `opened` before any other
+    /// task can see the operation.
+    pub(super) fn open(
+        &self,
+        action: Action,
+        admitted: Admitted,
+        window: Duration,
+        send_within: Option<Duration>,
+        opened: impl FnOnce(&mut Operations, OpId),
+    ) -> Result<Submitted, NodeError> {
         evermind_lock::mutant!(TenthRefused, one in 10: return Err(NodeError::no_leader()));
         let needed = action.cluster_version();
         if needed > CLUSTER_VERSION_MIN {
@@ -107,11 +132,8 @@ impl Writer {
         let mut operations = self.lock();
         let id = operations.open(action, expires, caller)?;
         operations.hold(id.sequence, permit);
-        if let Some(attachment) = attachment(id) {
-            operations.attach(attachment);
-        }
+        opened(&mut operations, id);
         drop(operations);
-        self.propose(id);
         Ok(Submitted {
             id,
             answer,

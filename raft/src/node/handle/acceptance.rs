@@ -1,0 +1,84 @@
+//! What only the leader offers: it invites clients, and accepts releases before their commit.
+
+use std::sync::atomic::Ordering;
+
+use evermind_lock::command::{Action, Release, Stamp};
+use evermind_lock::names::IdentityId;
+use evermind_lock::outcome::Decision;
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver as _;
+
+use super::Node;
+use crate::api::NodeError;
+use crate::node::shared::LeaderHint;
+
+impl Node {
+    /// Returns `true` if clients should send their requests to this node: it is a ready leader that
+    /// is neither transferring its leadership nor busy with keep-alives.
+    pub fn is_preferred(&self) -> bool {
+        self.leading_term().is_some() && !self.inner.keep_alives.is_busy()
+    }
+
+    /// Replicates a release of the tenant `identity`, and returns the state machine's result.
+    ///
+    /// If this node is the leader and expects the release to succeed, it calls `on_accepted` at the
+    /// first poll. From then on, dropping the future does not cancel the release. While this node
+    /// stays the leader, every later command and linearizable read is ordered after it.
+    ///
+    /// # Errors
+    /// See [`decide_for`](Self::decide_for). An accepted release can fail too.
+    pub async fn release(
+        &self,
+        identity: &IdentityId,
+        release: Release,
+        on_accepted: impl FnOnce(),
+    ) -> Result<Decision, NodeError> {
+        let state = &self.inner.state;
+        let now = self.current_stamp();
+        let acceptable =
+            now.and_then(|now| self.read_local(|table| table.acceptable(&release, now)));
+        let action = Action::Release(release);
+        let limits = &self.inner.write_limits;
+        if let Some(acceptable) = acceptable
+            && let Some(admitted) = limits.for_action(identity, &action).try_enter()
+        {
+            let submitted = state.writer.accept(action, acceptable, admitted)?;
+            state
+                .counters
+                .accepted_releases
+                .fetch_add(1, Ordering::Relaxed);
+            on_accepted();
+            return state.writer.decision(submitted).await;
+        }
+        self.decide_for(identity, action).await
+    }
+
+    /// Returns the term of this node if it is a ready leader that is not transferring leadership.
+    fn leading_term(&self) -> Option<u64> {
+        let state = &self.inner.state;
+        let LeaderHint::Local { term } = state.leadership.leader() else {
+            return None;
+        };
+        (self.is_ready() && state.directory.transfers.is_closed()).then_some(term)
+    }
+
+    /// Reads the leader's clock. `None` unless this node is a leader whose table is current.
+    fn current_stamp(&self) -> Option<Stamp> {
+        let term = self.leading_term()?;
+        let metrics = self.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        // A new leader may not have applied everything that its predecessor committed.
+        let is_caught_up = **metrics.last_applied?.committed_leader_id() == term;
+        // The leader hint outlasts an election timeout, and is stale just after a suspension.
+        let silence = metrics.last_quorum_acked.map(|acked| acked.elapsed());
+        let has_quorum = silence.is_some_and(|silence| silence < self.inner.timing.election_min)
+            || metrics
+                .membership_config
+                .membership()
+                .voter_ids()
+                .eq([self.id()]);
+        let is_current = is_caught_up && has_quorum && metrics.current_term == term;
+        drop(metrics);
+        is_current.then(|| self.inner.state.replica.clock.stamp(term))?
+    }
+}
