@@ -23,6 +23,9 @@ const BATCH_EVERY: Duration = Duration::from_millis(25);
 /// Batch size at which a node counts as busy. Equals about 300 keep-alives per second.
 const BUSY_BATCH: usize = 8;
 
+/// The time for which a node stays busy if no further keep-alive arrives.
+const BUSY_FOR: Duration = Duration::from_secs(10);
+
 type Answer = Result<Decision, NodeError>;
 type Request = ((KeyId, SessionId), (oneshot::Sender<Answer>, Permit));
 
@@ -41,11 +44,16 @@ impl KeepAlives {
         let busy = Arc::clone(&is_busy);
         tokio::spawn(async move {
             let mut batch = Vec::new();
-            while requests
-                .recv_many(&mut batch, KEEP_ALIVES_PER_ENTRY_MAX)
-                .await
-                > 0
-            {
+            loop {
+                let received = requests.recv_many(&mut batch, KEEP_ALIVES_PER_ENTRY_MAX);
+                tokio::select! {
+                    biased;
+                    count = received => if count == 0 { return },
+                    () = sleep(BUSY_FOR), if busy.load(Ordering::Relaxed) => {
+                        busy.store(false, Ordering::Relaxed);
+                        continue;
+                    }
+                }
                 busy.store(batch.len() >= BUSY_BATCH, Ordering::Relaxed);
                 let dequeued = batch.drain(..).map(|(request, _queued)| request);
                 // A lost batch must not delay the next one. Each finishes within 10 s.
