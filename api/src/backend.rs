@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
-use evermind_lock::command::{Acquire, Action, NodeId};
+use evermind_lock::command::{Acquire, Action, NodeId, Release};
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Decision;
@@ -40,6 +40,15 @@ pub trait Backend: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         self.decide(action)
     }
+
+    /// Works like [`Backend::decide_for`], but calls `on_accepted` if the node accepts the release
+    /// before its commit: see [`Node::release`].
+    fn release(
+        &self,
+        identity: &IdentityId,
+        release: Release,
+        on_accepted: impl FnOnce() + Send,
+    ) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Runs `read` on the lock table. No log entry is applied meanwhile, so `read` must be short.
     /// With [`Consistency::Stale`] the future is ready at its first poll, and never fails. A
@@ -133,6 +142,8 @@ pub enum Condition {
     InRole,
     /// The node is a busy leader that asks clients to send keep-alives to another node.
     SheddingKeepAlives,
+    /// The node is a leader that asks clients to send their requests to it.
+    Preferred,
 }
 
 /// The status of a node at one point in time.
@@ -160,6 +171,15 @@ impl Backend for Node {
         action: Action,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         Node::decide_for(self, identity, action)
+    }
+
+    fn release(
+        &self,
+        identity: &IdentityId,
+        release: Release,
+        on_accepted: impl FnOnce() + Send,
+    ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
+        Node::release(self, identity, release, on_accepted)
     }
 
     #[inline]
@@ -214,6 +234,7 @@ impl Backend for Node {
     fn is(&self, condition: Condition) -> bool {
         match condition {
             Condition::Ready => self.is_ready(),
+            Condition::Preferred => self.is_preferred(),
             Condition::InRole => self.has_role(),
             Condition::SheddingKeepAlives => self.sheds_keep_alives(),
         }

@@ -1,5 +1,6 @@
 //! The steps that all handlers share: authentication, parsing, and waiting for the node.
 
+pub(crate) mod acceptance;
 pub(crate) mod auth;
 pub(crate) mod body;
 pub(crate) mod connection;

@@ -8,6 +8,7 @@ pub(crate) mod listen;
 pub(crate) mod observed_stream;
 pub(crate) mod own_cluster;
 mod request_body;
+mod respond_async;
 pub(crate) mod serve;
 pub(crate) mod starting;
 pub(crate) mod stream_body;

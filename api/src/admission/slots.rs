@@ -197,6 +197,11 @@ impl Slot {
         self.is_health
     }
 
+    /// Returns `true` if fewer than half of the node's connection slots are in use.
+    pub(crate) fn is_half_free(&self) -> bool {
+        2 * self.slots.state.lock().used < self.slots.max
+    }
+
     pub(crate) fn has_key(&self) -> bool {
         matches!(self.connection.phase(), IDLE | BUSY)
     }

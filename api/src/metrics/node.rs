@@ -73,6 +73,7 @@ fn write_node(page: &mut Page, node: NodeMetrics) {
     page.count(LEASES_ENDED, &["released"], node.releases);
     page.count(LEASES_ENDED, &["expired"], node.expiries);
     page.count(LEASES_ENDED, &["forced"], node.forced_releases);
+    page.count(ACCEPTED_RELEASES, &[], node.accepted_releases);
     page.count(LEASES, &[], node.leases as u64);
     page.count(WAITERS, &[], node.waiters as u64);
     for (limit, used, bound) in node.limits {

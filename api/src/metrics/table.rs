@@ -43,6 +43,7 @@ metrics! {
     LAST_CONTACT = "evermind_peer_last_contact_seconds" Gauge ["peer"] "Time since a member last responded to the leader; reported only by the leader",
     GRANTS = "evermind_grants" Counter [] "Locks granted, counted by the leader",
     LEASES_ENDED = "evermind_leases_ended" Counter ["how"] "Grants that were released, expired (not extended in time) or force-released, counted by the leader",
+    ACCEPTED_RELEASES = "evermind_accepted_releases" Counter [] "Releases that this node accepted before their commit",
     LEASES = "evermind_leases" Gauge [] "Number of locks and permits currently held",
     WAITERS = "evermind_waiters" Gauge [] "Number of acquires waiting in lock queues",
     DEADLOCKS = "evermind_deadlocks" Gauge [] "Number of groups of sessions that wait for each other's locks",

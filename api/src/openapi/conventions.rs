@@ -141,6 +141,7 @@ impl Kind {
                 "Evermind-Cluster",
                 "Evermind-Ancestors",
                 "Evermind-Region",
+                "Evermind-Prefer",
             ],
         );
         if self.is_logged {
@@ -170,9 +171,19 @@ impl Kind {
             }
             _ => {}
         }
+        let is_acceptance =
+            status == "202" && matches!(name, Some("ReleaseResponse" | "BatchResponse"));
+        if is_acceptance {
+            response
+                .headers
+                .retain(|name, _| name != "Evermind-Log-Index");
+            add_headers(response, &["Preference-Applied"]);
+        }
         if self.has_soft_fail && status == "200" {
             response.description += "; or a failure, if `softFail` is set";
             add_headers(response, &["Retry-After"]);
+        }
+        if self.has_soft_fail && (status == "200" || is_acceptance) {
             let problem = Ref::from_schema_name("Problem");
             schema = Schema::from(OneOfBuilder::new().item(schema).item(problem)).into();
         }
@@ -249,6 +260,10 @@ pub(super) fn add_response_headers(shared: &mut Components) {
             "The ids of up to 16 clusters that this cluster has succeeded, separated by commas. A \
             client moves to another cluster only if its own is listed. Absent if there are none.")),
         ("Evermind-Region", text("The region label of the responding node, if it has one.")),
+        ("Evermind-Prefer", text(
+            "`this-node` if the node is the leader and has capacity for more clients. A request to \
+            it saves one network round trip.")),
+        ("Preference-Applied", text("Always `respond-async`.")),
         ("Evermind-Advice", text(
             "A recommended lease in ms, based on the recent use of this lock, for example \
             `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, \

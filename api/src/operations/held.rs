@@ -6,6 +6,7 @@ use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
 use evermind_protocol::{Extended, Released};
+use futures_util::future::Either;
 
 use super::acquire::resource;
 use super::reply::Reply;
@@ -13,6 +14,7 @@ use crate::backend::Backend;
 use crate::contract::lock_requests::{ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
 use crate::contract::refusals::max_hold;
+use crate::request::acceptance::Acceptance;
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -73,18 +75,27 @@ pub(crate) async fn release<B: Backend>(
     caller: &Authentication,
     wanted: ReleaseBody,
     idempotency: Option<Idempotency>,
+    acceptance: Option<&Acceptance>,
 ) -> Result<Reply<Released<KeySet>>, Problem> {
     let soft_fail = wanted.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let action = Action::Release(Release {
+    let release = Release {
         caller: caller.id,
         keys: LockKeys::new(wanted.key, wanted.keys.clone()),
         holder: wanted.uuid,
         after_ms: wanted.after_ms,
         idempotency,
-    });
-    let releasing = pin!(state.backend.decide_for(&caller.identity, action));
+    };
+    let backend = &state.backend;
+    let identity = &caller.identity;
+    let releasing = match acceptance {
+        Some(acceptance) => {
+            Either::Left(backend.release(identity, release, || acceptance.accept_one()))
+        }
+        None => Either::Right(backend.decide_for(identity, Action::Release(release))),
+    };
+    let releasing = pin!(releasing);
     let decision = respond::decision(state.limits.answer_margin, releasing).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
     if !matches!(outcome, Outcome::Released) {

@@ -115,6 +115,10 @@ parameters! {
             "The sequence number of this operation, and the operations that the client will not \
             retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md.",
             OPERATION_BYTES_MAX, VISIBLE));
+    Prefer = header("Prefer", text(
+        "With `respond-async`, the leader may answer a release, or a batch of only releases, with \
+        202 before the commit. That is no outcome: the result follows as the body. See \
+        docs/reference/spec.md."));
     Cluster = header("Evermind-Cluster", name(
         "The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` \
         header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md.",

@@ -67,10 +67,14 @@ impl StopSignal {
         self.reached.notify_waiters();
     }
 
+    pub(crate) fn is_reached(&self) -> bool {
+        self.is_reached.load(Ordering::Acquire)
+    }
+
     pub(crate) async fn wait(&self) {
         // Registered before the check, so that a notification just after the check is not missed.
         let reached = self.reached.notified();
-        if !self.is_reached.load(Ordering::Acquire) {
+        if !self.is_reached() {
             reached.await;
         }
     }

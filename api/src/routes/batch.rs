@@ -33,9 +33,12 @@ use crate::contract::decode;
 use crate::contract::problem::Problem;
 use crate::operations::acquire::{Acquired, IfQueued, acquire};
 use crate::operations::{held, read, session};
+use crate::request::acceptance::Acceptance;
 use crate::request::auth::{Authentication, authenticate};
 use crate::request::body;
 use crate::request::extract::connection;
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 
 /// The number of operations that a batch starts before it yields to other connections.
@@ -59,10 +62,12 @@ const SPLIT_BYTES_PER_OPERATION: usize = 512;
 /// Repeat an operation that gets 429 as a single request. A keep-alive also gets 429 if its list of
 /// forced releases is too long for a batch.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/batch", operation_id = "batch", tag = "locks",
+    post, path = "/v1/batch", operation_id = "batch", tag = "locks", params(param::Prefer),
     request_body(content = ref("#/components/schemas/BatchRequest")),
     responses((status = 200, description = "The result of each operation",
-        body = ref("#/components/schemas/BatchResponse"))),
+        body = ref("#/components/schemas/BatchResponse")),
+        (status = 202, description = "The leader has accepted all releases. After the commit, the \
+        body has their results", body = ref("#/components/schemas/BatchResponse"))),
     extensions(("x-errors" = json!("NotReady"))),
 ))]
 pub(crate) async fn decide<B: Backend>(
@@ -133,7 +138,12 @@ pub(crate) async fn decide<B: Backend>(
     };
     let request_id = head.extensions.get::<RequestId>();
     let request_id = request_id.and_then(|id| id.0.to_str().ok());
-    let ops = operations.iter().map(|(op, _)| *op).collect();
+    let ops: Vec<_> = operations.iter().map(|(op, _)| *op).collect();
+    let acceptance = (head.extensions.get::<Acceptance>())
+        .filter(|_| ops.iter().all(|op| *op == Some(BatchOp::Release)));
+    if let Some(acceptance) = acceptance {
+        acceptance.expect(ops.len());
+    }
     let mut results = Results::new(&state, ops, request_id.unwrap_or_default());
     let mut running = FuturesOrdered::new();
     for (started, (_, operation)) in operations.into_iter().enumerate() {
@@ -144,7 +154,7 @@ pub(crate) async fn decide<B: Backend>(
             }
             yield_now().await;
         }
-        running.push_back(run(&state, &caller, operation, &reserve));
+        running.push_back(run(&state, &caller, operation, acceptance, &reserve));
     }
     let mut yielded_at = 0;
     while let Some(result) = running.next().await {
@@ -171,6 +181,7 @@ async fn run<B: Backend>(
     state: &AppState<B>,
     caller: &Authentication,
     operation: Result<Operation<'_>, Problem>,
+    acceptance: Option<&Acceptance>,
     reserve: &(impl Fn(Purpose) -> Result<(), Problem> + Sync),
 ) -> Result<Success<B::Pending>, Problem> {
     let operation = operation?;
@@ -198,7 +209,7 @@ async fn run<B: Backend>(
         BatchOp::Release => {
             let (wanted, idempotency) = read::release(state, body, headers)?;
             reserve(Purpose::Keep)?;
-            let reply = held::release(state, caller, wanted, idempotency).await?;
+            let reply = held::release(state, caller, wanted, idempotency, acceptance).await?;
             reply.result(200, SuccessBody::Release)
         }
         BatchOp::KeepAlive => {

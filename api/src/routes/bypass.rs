@@ -12,7 +12,7 @@ use http::{Request, Response};
 use tokio::sync::watch;
 
 use super::locks::{acquire, extend, release};
-use crate::backend::Backend;
+use crate::backend::{Backend, Condition};
 use crate::contract::problem::LockOperation;
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
@@ -35,6 +35,11 @@ pub(crate) trait LockRoutes: Send + Sync {
     fn end_waits(&self);
 
     fn end_streams(&self);
+
+    fn is_stopping(&self) -> bool;
+
+    /// Returns `true` if clients should send their requests to this node.
+    fn is_preferred(&self) -> bool;
 
     fn queued_batches(&self) -> &watch::Sender<()>;
 }
@@ -61,6 +66,14 @@ impl<B: Backend> LockRoutes for AppState<B> {
                 unreachable!("only acquire, extend and release bypass the router")
             }
         }
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.streams_end.is_reached()
+    }
+
+    fn is_preferred(&self) -> bool {
+        self.backend.is(Condition::Preferred) && !self.is_stopping()
     }
 
     fn end_waits(&self) {

@@ -15,6 +15,7 @@ use crate::contract::idempotency::RetryHeaders;
 use crate::contract::problem::Problem;
 use crate::operations::acquire::{self, Acquired, IfQueued};
 use crate::operations::{held, read};
+use crate::request::acceptance::Acceptance;
 use crate::request::auth::{Authentication, authenticate};
 use crate::request::body;
 use crate::request::connection::ClientConnection;
@@ -96,10 +97,12 @@ pub(crate) async fn extend<B: Backend>(
 /// clients for that time, or until its lease or its session ends if that is earlier.
 #[cfg_attr(test, utoipa::path(
     post, path = "/lock/release", operation_id = "releaseLock", tag = "locks",
-    params(param::Deduplication),
+    params(param::Deduplication, param::Prefer),
     request_body(content = ref("#/components/schemas/ReleaseRequest")),
     responses((status = 200, description = "The lock is released",
-        body = ref("#/components/schemas/ReleaseResponse"))),
+        body = ref("#/components/schemas/ReleaseResponse")),
+        (status = 202, description = "The leader has accepted the release. After the commit, the \
+        body is its result", body = ref("#/components/schemas/ReleaseResponse"))),
     extensions(("x-errors" = json!("NotOwner LockNotFound ForceReleased IdempotencyMismatch
         ClusterConflict OutcomeUnknown"))),
 ))]
@@ -108,10 +111,11 @@ pub(crate) async fn release<B: Backend>(
     Extension(connection): Extension<ClientConnection>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
+    let acceptance = request.extensions().get::<Acceptance>().cloned();
     let (headers, caller, bytes) = open(&state, &connection, request, Purpose::Keep).await?;
     let (wanted, idempotency) = read::release(&state, &bytes, RetryHeaders::of(&headers))?;
     drop((headers, bytes));
-    let reply = held::release(&state, &caller, wanted, idempotency).await?;
+    let reply = held::release(&state, &caller, wanted, idempotency, acceptance.as_ref()).await?;
     Ok(reply.respond(Body::from))
 }
 

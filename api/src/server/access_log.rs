@@ -75,8 +75,8 @@ impl<'a> AccessLog<'a> {
         routes.find(is_match).unwrap_or("unknown")
     }
 
-    /// Writes the access log line for a response, and returns the request id.
-    pub(crate) fn answered<B>(mut self, response: &Response<B>) -> HeaderValue {
+    /// Writes the access log line for a response.
+    pub(crate) fn answered<B>(mut self, response: &Response<B>) {
         self.status = Some(response.status());
         let extensions = response.extensions();
         self.outcome = match extensions.get::<Code>() {
@@ -95,7 +95,6 @@ impl<'a> AccessLog<'a> {
                 self.write(Some(operation.label()), status, elapsed);
             }
         }
-        self.id.clone()
     }
 
     /// Writes one line. `operation` is set for an operation of a batch.

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
+use evermind_protocol::headers::{EVERMIND_PREFER, THIS_NODE};
 use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, HOST, SERVER, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use tower_service::Service;
 use uuid::Uuid;
 
 use super::access_log::AccessLog;
-use super::cors::Cors;
+use super::cors::{Cors, CrossOrigin};
 use super::own_cluster::OwnCluster;
+use super::respond_async;
 use crate::access::{Access, MetricsAccess};
 use crate::backend::Backend;
 use crate::console::browsers::Browsers;
@@ -23,6 +25,7 @@ use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::{LockOperation, Problem};
 use crate::limits::{Limits, REQUEST_ID_BYTES_MAX};
 use crate::metrics::http::HttpMetrics;
+use crate::request::acceptance::Acceptance;
 use crate::request::connection::{ClientConnection, full};
 use crate::request::policy::Policy;
 use crate::request::state::AppState;
@@ -33,6 +36,7 @@ use crate::routes::{Routes, routes};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
+const PREFER_NODE: HeaderName = HeaderName::from_static(EVERMIND_PREFER);
 const REGION: HeaderName = HeaderName::from_static("evermind-region");
 
 /// The HTTP API of one node. Cheap to clone.
@@ -161,29 +165,39 @@ impl App {
 
     pub(crate) async fn answer(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         connection: ClientConnection,
     ) -> Response<Body> {
-        let operation = LockOperation::of(&request);
         let id = request_id(request.headers());
-        let log = AccessLog::new(&request, operation, id, &self.metrics, &self.paths);
+        let has_room = connection
+            .slot
+            .as_ref()
+            .is_some_and(|slot| slot.is_half_free());
         // If a request has both `Transfer-Encoding` and `Content-Length`, hyper drops the latter,
         // so the conflict cannot be detected here. RFC 9112, section 6.1, requires closing the
         // connection after such a request, so every chunked request closes it.
         let is_chunked = request.headers().contains_key(TRANSFER_ENCODING);
         let cross_origin = self.cors.as_ref().map(|cors| cors.check(&request));
-        let mut response = match one_host(&request).and_then(|()| plain_chunks(&request)) {
-            Ok(()) => {
-                self.route(operation, request, connection, log.request_id())
+        let cross_origin = cross_origin.unwrap_or_default();
+        let is_async = respond_async::is_requested(&request) && !self.locks.is_stopping();
+        let mut response = if is_async {
+            let acceptance = Acceptance::new();
+            request.extensions_mut().insert(acceptance.clone());
+            let app = self.clone();
+            let id = id.clone();
+            let handler = async move {
+                app.handle(request, connection, id, CrossOrigin::default())
                     .await
-            }
-            Err(problem) => problem.closing().respond(LockOperation::Other, log.id()),
+            };
+            cross_origin.apply(respond_async::respond(Box::pin(handler), acceptance).await)
+        } else {
+            self.handle(request, connection, id.clone(), cross_origin)
+                .await
         };
-        if let Some(cross_origin) = cross_origin {
-            response = cross_origin.apply(response);
-        }
-        let id = log.answered(&response);
         let headers = response.headers_mut();
+        if has_room && self.locks.is_preferred() {
+            headers.insert(PREFER_NODE, HeaderValue::from_static(THIS_NODE));
+        }
         headers.insert(REQUEST_ID, id);
         headers.insert(SERVER, HeaderValue::from_static("evermind"));
         self.name_node(headers);
@@ -193,6 +207,28 @@ impl App {
         if is_chunked {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        response
+    }
+
+    /// Checks and routes a request, and logs its result.
+    async fn handle(
+        &self,
+        request: Request<Body>,
+        connection: ClientConnection,
+        id: HeaderValue,
+        cross_origin: CrossOrigin,
+    ) -> Response<Body> {
+        let operation = LockOperation::of(&request);
+        let log = AccessLog::new(&request, operation, id, &self.metrics, &self.paths);
+        let response = match one_host(&request).and_then(|()| plain_chunks(&request)) {
+            Ok(()) => {
+                self.route(operation, request, connection, log.request_id())
+                    .await
+            }
+            Err(problem) => problem.closing().respond(LockOperation::Other, log.id()),
+        };
+        let response = cross_origin.apply(response);
+        log.answered(&response);
         response
     }
 

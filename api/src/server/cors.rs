@@ -21,10 +21,10 @@ use serde::Deserialize;
 
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "authorization, content-type, evermind-client, evermind-cluster, evermind-operation, \
-    evermind-prefer-region, fly-prefer-region, idempotency-key, x-request-id",
+    evermind-prefer-region, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
 );
 const RESPONSE_HEADERS: HeaderValue = HeaderValue::from_static(
-    "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
+    "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-prefer, evermind-region, preference-applied, retry-after, x-request-id, ratelimit, ratelimit-policy",
 );
 /// The preflight cache lifetime, in seconds. This is the maximum that Chromium honours.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");

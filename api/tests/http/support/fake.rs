@@ -11,7 +11,8 @@ use evermind_advice::SharedStatistics;
 use evermind_advice::history::{LastEntry, SharedHistory};
 use evermind_api::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
-    Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, SessionStep, Stamp,
+    Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, Release, SessionStep,
+    Stamp,
 };
 use evermind_lock::details::DetailedDecision;
 use evermind_lock::names::{IdentityId, Key, Owner, Resource};
@@ -251,6 +252,27 @@ impl Backend for Fake {
         }
         self.propose(&action);
         self.outcome(action).await.map(decided)
+    }
+
+    async fn release(
+        &self,
+        _: &IdentityId,
+        release: Release,
+        on_accepted: impl FnOnce() + Send,
+    ) -> Result<Decision, NodeError> {
+        let acceptable = {
+            let state = self.state.borrow();
+            let now = Stamp {
+                cluster_ms: state.cluster_ms,
+                term: 3,
+                wall_ms: WALL_MS,
+            };
+            state.table.acceptable(&release, now)
+        };
+        if acceptable.is_some() {
+            on_accepted();
+        }
+        self.decide(Action::Release(release)).await
     }
 
     async fn read<T>(

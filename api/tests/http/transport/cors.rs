@@ -72,7 +72,7 @@ async fn a_preflight_returns_the_methods_of_the_path() {
             (
                 "access-control-allow-headers",
                 "authorization, content-type, evermind-client, evermind-cluster, evermind-operation, \
-                evermind-prefer-region, fly-prefer-region, idempotency-key, x-request-id",
+                evermind-prefer-region, fly-prefer-region, idempotency-key, prefer, traceparent, x-request-id",
             ),
             ("access-control-max-age", "7200"),
             ("vary", "origin"),
@@ -99,7 +99,7 @@ async fn an_allowed_origin_can_read_the_response() {
     let shown = [
         (
             "access-control-expose-headers",
-            "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-region, retry-after, x-request-id, ratelimit, ratelimit-policy",
+            "evermind-advice, evermind-ancestors, evermind-cluster, evermind-log-index, evermind-prefer, evermind-region, preference-applied, retry-after, x-request-id, ratelimit, ratelimit-policy",
         ),
         ("access-control-allow-origin", APP),
         ("vary", "origin"),
