@@ -12,7 +12,7 @@ use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
-use evermind_raft::api::{ClusterStatus, Consistency, NodeError};
+use evermind_raft::api::{AcceptedAt, ClusterStatus, Consistency, NodeError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
@@ -47,7 +47,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
         &self,
         identity: &IdentityId,
         release: Release,
-        on_accepted: impl FnOnce() + Send,
+        on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send;
 
     /// Runs `read` on the lock table. No log entry is applied meanwhile, so `read` must be short.
@@ -177,7 +177,7 @@ impl Backend for Node {
         &self,
         identity: &IdentityId,
         release: Release,
-        on_accepted: impl FnOnce() + Send,
+        on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> impl Future<Output = Result<Decision, NodeError>> + Send {
         Node::release(self, identity, release, on_accepted)
     }

@@ -22,7 +22,7 @@ mod snapshot;
 #[cfg(test)]
 mod snapshot_tests;
 
-pub use self::acceptance::Acceptable;
+pub use acceptance::Acceptable;
 pub use deadlocks::{Blockers, DEADLOCK_EDGES_MAX, Deadlocks, Party, PartyKind, WaitEdge};
 pub use read::AttachmentState;
 pub use restored::Restoration;

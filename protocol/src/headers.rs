@@ -14,3 +14,7 @@ pub const EVERMIND_PREFER: &str = "evermind-prefer";
 
 /// The value of [`EVERMIND_PREFER`].
 pub const THIS_NODE: &str = "this-node";
+
+/// The response header of an acceptance, for diagnosis: `INDEX/MS`, the last applied log entry and
+/// the cluster time at which the leader checked the first release of the request.
+pub const ACCEPTED_AT: &str = "evermind-accepted-at";

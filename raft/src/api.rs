@@ -18,6 +18,15 @@ pub enum Consistency {
     Stale,
 }
 
+/// The state against which the leader has checked an accepted release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AcceptedAt {
+    /// The index of the last applied entry, which is of the leader's own term.
+    pub log_index: u64,
+    /// The leader's cluster time, in ms.
+    pub cluster_ms: u64,
+}
+
 /// The role of a node in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {

@@ -177,7 +177,7 @@ impl Kind {
             response
                 .headers
                 .retain(|name, _| name != "Evermind-Log-Index");
-            add_headers(response, &["Preference-Applied"]);
+            add_headers(response, &["Preference-Applied", "Evermind-Accepted-At"]);
         }
         if self.has_soft_fail && status == "200" {
             response.description += "; or a failure, if `softFail` is set";
@@ -263,6 +263,9 @@ pub(super) fn add_response_headers(shared: &mut Components) {
         ("Evermind-Prefer", text(
             "`this-node` if the node is the leader and has capacity for more clients. A request to \
             it saves one network round trip.")),
+        ("Evermind-Accepted-At", text(
+            "`INDEX/MS`: the last applied log entry, and the cluster time, at which the leader \
+            checked the first release of the request. For diagnosis.")),
         ("Preference-Applied", text("Always `respond-async`.")),
         ("Evermind-Advice", text(
             "A recommended lease in ms, based on the recent use of this lock, for example \

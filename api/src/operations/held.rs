@@ -91,7 +91,7 @@ pub(crate) async fn release<B: Backend>(
     let identity = &caller.identity;
     let releasing = match acceptance {
         Some(acceptance) => {
-            Either::Left(backend.release(identity, release, || acceptance.accept_one()))
+            Either::Left(backend.release(identity, release, |at| acceptance.accept_one(at)))
         }
         None => Either::Right(backend.decide_for(identity, Action::Release(release))),
     };

@@ -1,29 +1,44 @@
 //! Tracks whether the node has accepted all releases of a request.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The extension of a request that has `Prefer: respond-async`. It counts the releases that the
-/// node has yet to accept. Only the task of the connection uses it.
+use evermind_raft::api::AcceptedAt;
+use parking_lot::Mutex;
+
+/// The extension of a request that has `Prefer: respond-async`.
 #[derive(Clone)]
-pub(crate) struct Acceptance(Arc<AtomicUsize>);
+pub(crate) struct Acceptance(Arc<Mutex<State>>);
+
+struct State {
+    /// The number of releases that the node has yet to accept.
+    missing: usize,
+    first: Option<AcceptedAt>,
+}
 
 impl Acceptance {
     /// Expects one release.
     pub(crate) fn new() -> Self {
-        Self(Arc::new(AtomicUsize::new(1)))
+        let state = State {
+            missing: 1,
+            first: None,
+        };
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Expects the `count` releases of a batch instead.
     pub(crate) fn expect(&self, count: usize) {
-        self.0.store(count, Ordering::Relaxed);
+        self.0.lock().missing = count;
     }
 
-    pub(crate) fn accept_one(&self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    pub(crate) fn accept_one(&self, at: AcceptedAt) {
+        let mut state = self.0.lock();
+        state.missing -= 1;
+        state.first.get_or_insert(at);
     }
 
-    pub(crate) fn is_complete(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == 0
+    /// Once all releases are accepted, returns the state at which the first one was.
+    pub(crate) fn complete(&self) -> Option<AcceptedAt> {
+        let state = self.0.lock();
+        state.first.filter(|_| state.missing == 0)
     }
 }

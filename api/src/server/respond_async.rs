@@ -5,10 +5,11 @@
 //! the same request as without the header.
 
 use std::future::poll_fn;
+use std::ops::ControlFlow::{Break, Continue};
 use std::task::Poll;
 
 use axum::body::Body;
-use evermind_protocol::headers::{PREFER, PREFERENCE_APPLIED, RESPOND_ASYNC};
+use evermind_protocol::headers::{ACCEPTED_AT, PREFER, PREFERENCE_APPLIED, RESPOND_ASYNC};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
@@ -35,16 +36,23 @@ pub(super) async fn respond(
 ) -> Response<Body> {
     // Only the handler completes the acceptance, so no other waker is needed.
     let finished = poll_fn(|cx| match handler.poll_unpin(cx) {
-        Poll::Pending if acceptance.is_complete() => Poll::Ready(None),
-        polled => polled.map(Some),
+        Poll::Ready(response) => Poll::Ready(Break(response)),
+        Poll::Pending => acceptance
+            .complete()
+            .map_or(Poll::Pending, |at| Poll::Ready(Continue(at))),
     });
-    if let Some(response) = finished.await {
-        return response;
-    }
+    let at = match finished.await {
+        Break(response) => return response,
+        Continue(at) => format!("{}/{}", at.log_index, at.cluster_ms),
+    };
     let body = handler.map(|response| response.into_body().into_data_stream());
     let mut response = ok(Body::from_stream(body.flatten_stream()));
     *response.status_mut() = StatusCode::ACCEPTED;
-    let applied = HeaderValue::from_static(RESPOND_ASYNC);
-    response.headers_mut().insert(PREFERENCE_APPLIED, applied);
+    let headers = response.headers_mut();
+    headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC));
+    headers.insert(
+        ACCEPTED_AT,
+        HeaderValue::try_from(at).expect("digits and a slash"),
+    );
     response
 }

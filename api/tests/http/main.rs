@@ -1,6 +1,7 @@
 //! Tests the HTTP API over real sockets, in front of a fake node.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod acceptance;
 mod admin;
 mod audit;
 mod batches;

@@ -159,6 +159,12 @@ impl StateMachineHandle {
         read(&self.0.read().table)
     }
 
+    /// Works like [`Self::read`], and also passes the id of the last entry that the table includes.
+    pub fn read_at<T>(&self, read: impl FnOnce(&LockTable, Option<LogId>) -> T) -> T {
+        let state = self.0.read();
+        read(&state.table, state.last_applied)
+    }
+
     /// Returns an immutable view of the table, and its apply progress.
     pub fn freeze(&self) -> (Frozen, Progress) {
         let state = self.0.read();

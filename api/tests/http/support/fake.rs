@@ -19,7 +19,9 @@ use evermind_lock::names::{IdentityId, Key, Owner, Resource};
 use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 use evermind_lock::view::{LocksPage, PageSize};
-use evermind_raft::api::{ClusterStatus, Consistency, MemberStatus, NodeError, Role, WantedRole};
+use evermind_raft::api::{
+    AcceptedAt, ClusterStatus, Consistency, MemberStatus, NodeError, Role, WantedRole,
+};
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
@@ -258,7 +260,7 @@ impl Backend for Fake {
         &self,
         _: &IdentityId,
         release: Release,
-        on_accepted: impl FnOnce() + Send,
+        on_accepted: impl FnOnce(AcceptedAt) + Send,
     ) -> Result<Decision, NodeError> {
         let acceptable = {
             let state = self.state.borrow();
@@ -270,7 +272,10 @@ impl Backend for Fake {
             state.table.acceptable(&release, now)
         };
         if acceptable.is_some() {
-            on_accepted();
+            on_accepted(AcceptedAt {
+                log_index: 6,
+                cluster_ms: self.now_ms(Clock::Cluster),
+            });
         }
         self.decide(Action::Release(release)).await
     }

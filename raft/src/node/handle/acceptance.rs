@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use evermind_lock::command::{Action, Release, Stamp};
 use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::Decision;
-use openraft::Instant as _;
-use openraft::async_runtime::WatchReceiver as _;
+use evermind_lock::table::Acceptable;
+use openraft::async_runtime::{Instant as _, WatchReceiver as _};
 
 use super::Node;
-use crate::api::NodeError;
+use crate::api::{AcceptedAt, NodeError};
 use crate::node::shared::LeaderHint;
 
 impl Node {
@@ -31,15 +31,13 @@ impl Node {
         &self,
         identity: &IdentityId,
         release: Release,
-        on_accepted: impl FnOnce(),
+        on_accepted: impl FnOnce(AcceptedAt),
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
-        let now = self.current_stamp();
-        let acceptable =
-            now.and_then(|now| self.read_local(|table| table.acceptable(&release, now)));
+        let acceptable = self.acceptable(&release);
         let action = Action::Release(release);
         let limits = &self.inner.write_limits;
-        if let Some(acceptable) = acceptable
+        if let Some((acceptable, at)) = acceptable
             && let Some(admitted) = limits.for_action(identity, &action).try_enter()
         {
             let submitted = state.writer.accept(action, acceptable, admitted)?;
@@ -47,10 +45,23 @@ impl Node {
                 .counters
                 .accepted_releases
                 .fetch_add(1, Ordering::Relaxed);
-            on_accepted();
+            on_accepted(at);
             return state.writer.decision(submitted).await;
         }
         self.decide_for(identity, action).await
+    }
+
+    fn acceptable(&self, release: &Release) -> Option<(Acceptable, AcceptedAt)> {
+        let now = self.current_stamp()?;
+        self.inner.state.replica.table.read_at(|table, applied| {
+            // A new leader may not have applied everything that its predecessor committed.
+            let applied = applied.filter(|id| **id.committed_leader_id() == now.term)?;
+            let at = AcceptedAt {
+                log_index: applied.index,
+                cluster_ms: now.cluster_ms.max(table.now_ms()),
+            };
+            Some((table.acceptable(release, now)?, at))
+        })
     }
 
     /// Returns the term of this node if it is a ready leader that is not transferring leadership.
@@ -62,13 +73,11 @@ impl Node {
         (self.is_ready() && state.directory.transfers.is_closed()).then_some(term)
     }
 
-    /// Reads the leader's clock. `None` unless this node is a leader whose table is current.
+    /// Reads the leader's clock. `None` unless this node is a leader with a recent quorum.
     fn current_stamp(&self) -> Option<Stamp> {
         let term = self.leading_term()?;
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
-        // A new leader may not have applied everything that its predecessor committed.
-        let is_caught_up = **metrics.last_applied?.committed_leader_id() == term;
         // The leader hint outlasts an election timeout, and is stale just after a suspension.
         let silence = metrics.last_quorum_acked.map(|acked| acked.elapsed());
         let has_quorum = silence.is_some_and(|silence| silence < self.inner.timing.election_min)
@@ -77,7 +86,7 @@ impl Node {
                 .membership()
                 .voter_ids()
                 .eq([self.id()]);
-        let is_current = is_caught_up && has_quorum && metrics.current_term == term;
+        let is_current = has_quorum && metrics.current_term == term;
         drop(metrics);
         is_current.then(|| self.inner.state.replica.clock.stamp(term))?
     }
