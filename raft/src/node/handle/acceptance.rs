@@ -26,7 +26,8 @@ impl Node {
     /// stays the leader, every later command and linearizable read is ordered after it.
     ///
     /// # Errors
-    /// See [`decide_for`](Self::decide_for). An accepted release can fail too.
+    /// See [`decide_for`](Self::decide_for). An accepted release fails with [`NodeError::Unknown`]
+    /// if this node is no longer the leader at its end.
     pub async fn release(
         &self,
         identity: &IdentityId,
@@ -34,6 +35,7 @@ impl Node {
         on_accepted: impl FnOnce(AcceptedAt),
     ) -> Result<Decision, NodeError> {
         let state = &self.inner.state;
+        let leader = state.leadership.leader();
         let acceptable = self.acceptable(&release);
         let action = Action::Release(release);
         let limits = &self.inner.write_limits;
@@ -46,7 +48,14 @@ impl Node {
                 .accepted_releases
                 .fetch_add(1, Ordering::Relaxed);
             on_accepted(at);
-            return state.writer.decision(submitted).await;
+            let decision = state.writer.decision(submitted).await;
+            // Clients take a result as proof that their later commands were ordered after it.
+            let is_ordered = state.leadership.leader() == leader;
+            return if is_ordered {
+                decision
+            } else {
+                Err(NodeError::Unknown)
+            };
         }
         self.decide_for(identity, action).await
     }
