@@ -119,6 +119,10 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
+        // Every command looks into the maps of optional features, which are usually empty.
+        if self.len == 0 {
+            return None;
+        }
         let at = At::of(key, self.hash_key);
         self.groups[at.group].shards[at.shard].get(key)
     }
@@ -171,6 +175,9 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
 
     /// Removes a key. Copies a shared shard only if the key exists.
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+        if self.len == 0 {
+            return None;
+        }
         let at = At::of(key, self.hash_key);
         self.groups[at.group].shards[at.shard].get(key)?;
         self.change(&at, |shard| (shard.remove(key), -1))
