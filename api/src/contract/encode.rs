@@ -19,6 +19,8 @@ pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {
 
 pub(crate) fn ok(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
+    // The server adds up to 9 headers, and a map grows for the first time at 7.
+    response.headers_mut().reserve(10);
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
