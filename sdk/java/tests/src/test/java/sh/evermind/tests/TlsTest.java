@@ -16,6 +16,8 @@ import java.nio.file.Path;
 import java.security.KeyStore;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509TrustManager;
@@ -43,6 +45,7 @@ class TlsTest {
       }
       assertCaFileIsReadAgain(cluster, directory.resolve("ca.pem"));
       assertNameIsVerified(cluster);
+      assertHandshakeOutlastsItsCall(cluster);
     }
   }
 
@@ -72,6 +75,31 @@ class TlsTest {
       } finally {
         ProxySelector.setDefault(previous);
       }
+    }
+  }
+
+  /** Every call that has to open a connection is cancelled. */
+  private static void assertHandshakeOutlastsItsCall(DevCluster cluster) throws Exception {
+    var latest = new AtomicReference<CompletableFuture<?>>();
+    Runnable cancel =
+        () -> {
+          synchronized (latest) {
+            latest.get().cancel(false);
+          }
+        };
+    ProxySelector previous = ProxySelector.getDefault();
+    try (Tunnel tunnel = new Tunnel(URI.create(cluster.endpoints().get(0)).getPort(), cancel);
+        Evermind evermind = builder(cluster).endpoints("https://localhost:1").build()) {
+      ProxySelector.setDefault(tunnel.selector());
+      Threads.until(
+          () -> {
+            synchronized (latest) {
+              latest.set(evermind.getAsync("tls"));
+            }
+            return latest.get().handle((lock, error) -> error == null).get();
+          });
+    } finally {
+      ProxySelector.setDefault(previous);
     }
   }
 

@@ -15,11 +15,16 @@ final class Tunnel implements AutoCloseable {
   private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
 
   Tunnel(int port) throws IOException {
+    this(port, () -> {});
+  }
+
+  /** Runs a task before each connection opens, which may block. */
+  Tunnel(int port, Runnable onConnect) throws IOException {
     Threads.start(
         () -> {
           while (true) {
             Socket client = listener.accept();
-            Threads.start(() -> forward(client, port));
+            Threads.start(() -> forward(client, port, onConnect));
           }
         });
   }
@@ -33,13 +38,14 @@ final class Tunnel implements AutoCloseable {
     listener.close();
   }
 
-  private static long forward(Socket client, int port) throws IOException {
+  private static long forward(Socket client, int port, Runnable onConnect) throws IOException {
     try (client;
         Socket node = new Socket("127.0.0.1", port)) {
       var head =
           new BufferedReader(
               new InputStreamReader(client.getInputStream(), StandardCharsets.US_ASCII));
       head.lines().anyMatch(String::isEmpty);
+      onConnect.run();
       client.getOutputStream().write("HTTP/1.1 200 OK\r\n\r\n".getBytes(StandardCharsets.US_ASCII));
       Threads.start(() -> node.getInputStream().transferTo(client.getOutputStream()));
       return client.getInputStream().transferTo(node.getOutputStream());

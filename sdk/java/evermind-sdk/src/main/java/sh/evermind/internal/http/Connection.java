@@ -56,15 +56,30 @@ final class Connection {
     }
   }
 
+  /** Follows the progress of a request, in the I/O thread. */
+  interface Listener {
+    /** Reports that the connection is open. Returns false to withhold the request. */
+    default boolean beginWrite() {
+      return true;
+    }
+  }
+
   Connection(Route route) {
     this.route = route;
   }
 
-  Response send(ClassicHttpRequest request, SSLContext tls) throws IOException, HttpException {
+  /** Returns the response, or null if the listener withholds the request. */
+  Response send(ClassicHttpRequest request, SSLContext tls, Listener listener)
+      throws IOException, HttpException {
     boolean isReusable = false;
     try {
       if (http == null || isStale()) {
         connect(tls);
+        used = Moment.now();
+      }
+      if (!listener.beginWrite()) {
+        isReusable = true;
+        return null;
       }
       HttpCoreContext context = HttpCoreContext.create();
       ClassicHttpResponse head = EXECUTOR.execute(request, http, context);

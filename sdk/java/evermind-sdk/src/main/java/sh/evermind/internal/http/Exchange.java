@@ -4,12 +4,19 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicReference;
 import sh.evermind.internal.runtime.Moment;
 import sh.evermind.internal.runtime.TimerGroup;
 
 /** One HTTP request in flight. */
-final class Exchange implements TimerGroup.Member {
+final class Exchange implements TimerGroup.Member, Connection.Listener {
   private static final Duration RESPONSE_MAX = Duration.ofSeconds(5);
+
+  private enum Phase {
+    CONNECTING,
+    WRITTEN,
+    WITHDRAWN
+  }
 
   final Moment sent = Moment.now();
 
@@ -23,6 +30,7 @@ final class Exchange implements TimerGroup.Member {
   private final Lane lane;
   private final Connection connection;
   private final Batch batch;
+  private final AtomicReference<Phase> phase = new AtomicReference<>(Phase.CONNECTING);
   private Moment expiry;
   private boolean hasMarkedSlow;
 
@@ -45,8 +53,13 @@ final class Exchange implements TimerGroup.Member {
 
   /** Sends the request and delivers its replies. It blocks, outside the monitor. */
   void run() {
-    Sender.Result result = transport.sender.send(connection, batch.encode());
+    Sender.Result result = transport.sender.send(connection, batch.encode(), this);
     transport.monitor.run(() -> accept(result));
+  }
+
+  @Override
+  public boolean beginWrite() {
+    return phase.compareAndExchange(Phase.CONNECTING, Phase.WRITTEN) != Phase.WITHDRAWN;
   }
 
   @Override
@@ -56,7 +69,7 @@ final class Exchange implements TimerGroup.Member {
     }
     close();
     // An acquire that waits has a successor by now, and its silence is no fault.
-    if (!mayWait || batch.attempts.get(0).call.isPoll()) {
+    if (!mayWait || phase.get() == Phase.WITHDRAWN || batch.attempts.get(0).call.isPoll()) {
       markSlow();
     }
     batch.attempts.forEach(attempt -> attempt.complete(Reply.failed(Failure.UNANSWERED)));
@@ -82,7 +95,7 @@ final class Exchange implements TimerGroup.Member {
 
   /** A cancelled operation stays in its batch. The last cancellation closes the connection. */
   void closeIfUnwanted() {
-    if (batch.attempts.stream().noneMatch(Attempt::isOpen)) {
+    if (batch.attempts.stream().noneMatch(Attempt::isOpen) && !withdraw()) {
       close();
     }
   }
@@ -93,11 +106,29 @@ final class Exchange implements TimerGroup.Member {
     }
   }
 
+  /**
+   * Lets the connection finish opening for a later call, and returns false if that is not possible.
+   * Otherwise calls that end sooner than a handshake would never succeed. A lane keeps only one
+   * such connection, because handshakes that hang would fill it.
+   */
+  private boolean withdraw() {
+    if (transport.exchanges.contains(lane.withdrawn)
+        || !phase.compareAndSet(Phase.CONNECTING, Phase.WITHDRAWN)) {
+      return false;
+    }
+    lane.withdrawn = this;
+    expireAfter(RESPONSE_MAX);
+    return true;
+  }
+
   private void accept(Sender.Result result) {
     if (!transport.exchanges.remove(this)) {
       return;
     }
     lane.giveBack(connection);
+    if (result.reply().failure() == Failure.CANCELLED) {
+      return;
+    }
     Reply whole = transport.sender.checkCluster(result);
     List<Reply> replies = batch.decode(whole, result.secrets());
     if (replies == null) {

@@ -54,6 +54,9 @@ final class Lane implements TimerGroup.Member {
   private Moment batchesFrom = Moment.now();
   private boolean isRetired;
 
+  /** The latest request that was withdrawn while its connection was opening, or null. */
+  Exchange withdrawn;
+
   Lane(Transport transport, Endpoint endpoint, Kind kind) {
     this.transport = transport;
     this.endpoint = endpoint;

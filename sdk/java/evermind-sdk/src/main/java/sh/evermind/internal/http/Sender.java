@@ -15,6 +15,7 @@ import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.HttpException;
 import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
 import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
+import sh.evermind.internal.http.Connection.Listener;
 import sh.evermind.internal.runtime.Durations;
 
 /**
@@ -38,14 +39,14 @@ public final class Sender {
   }
 
   /** Blocks outside the monitor. Repeats the request once if it failed with an outdated file. */
-  Result send(Connection connection, Request request) {
+  Result send(Connection connection, Request request, Listener listener) {
     String key = apiKey.get();
     SSLContext context = tls.get();
-    Result result = send(connection, request, key, context);
+    Result result = send(connection, request, listener, key, context);
     boolean isOutdated =
         (result.reply.status() == 401 && !Objects.equals(apiKey.reload(), key))
             || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
-    return isOutdated ? send(connection, request, apiKey.get(), tls.get()) : result;
+    return isOutdated ? send(connection, request, listener, apiKey.get(), tls.get()) : result;
   }
 
   /** Returns the reply, unless it is from a cluster that the client has left. */
@@ -94,10 +95,14 @@ public final class Sender {
         "unreachable", "no node answered: " + url + ": " + why, 0, Duration.ZERO, error);
   }
 
-  private Result send(Connection connection, Request request, String key, SSLContext context) {
+  private Result send(
+      Connection connection, Request request, Listener listener, String key, SSLContext context) {
     Secrets secrets = new Secrets(key);
     try {
-      var response = connection.send(build(connection.route, request, key), context);
+      var response = connection.send(build(connection.route, request, key), context, listener);
+      if (response == null) {
+        return new Result(Reply.failed(Failure.CANCELLED), null, secrets);
+      }
       Duration retryAfter = Durations.ofMillis(1e3 * number(response.header("retry-after")));
       Reply reply =
           Reply.of(response.head().getCode(), parse(response.body()), retryAfter, secrets);

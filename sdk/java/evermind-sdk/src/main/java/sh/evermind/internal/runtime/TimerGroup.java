@@ -41,6 +41,10 @@ public final class TimerGroup<T extends TimerGroup.Member> {
     return members.remove(member);
   }
 
+  public boolean contains(T member) {
+    return members.contains(member);
+  }
+
   public int size() {
     return members.size();
   }
