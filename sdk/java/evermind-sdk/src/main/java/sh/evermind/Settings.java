@@ -152,10 +152,7 @@ final class Settings {
       // A password must not get into a log.
       String shown =
           url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@").replaceFirst("(?s)\\?.*", "?...");
-      String hint =
-          shown.matches("(?s)https?://[^/]*_.*")
-              ? "Java accepts no underscore in a host name, so use an alias or an address"
-              : "use http://host:port or https://host:port";
+      String hint = "use http://host:port or https://host:port";
       throw new IllegalArgumentException("invalid endpoint \"" + shown + "\"; hint: " + hint);
     }
     return url.replaceFirst("/+$", "");
@@ -163,7 +160,8 @@ final class Settings {
 
   private static boolean isEndpoint(String url) {
     try {
-      URI uri = new URI(url);
+      // URI finds no host in a name with an underscore, which Docker Compose allows.
+      URI uri = new URI(url.replace('_', 'x'));
       return ("http".equals(uri.getScheme()) || "https".equals(uri.getScheme()))
           && uri.getHost() != null
           && uri.getPort() <= 65_535

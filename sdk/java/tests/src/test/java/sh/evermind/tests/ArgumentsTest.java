@@ -34,6 +34,8 @@ class ArgumentsTest {
             () -> one.withMetadata(Map.of("k", "x".repeat(1_024))),
             () -> Evermind.builder().endpoints(),
             () -> Evermind.builder().endpoints("localhost:7601"),
+            () -> Evermind.builder().endpoints("http://stack_locks:port"),
+            () -> Evermind.builder().endpoints("http://ann@stack_locks"),
             () -> Evermind.builder().caFile(Path.of("pom.xml")));
     for (int i = 0; i < calls.size(); i++) {
       assertThrows(IllegalArgumentException.class, calls.get(i), "call " + i);

@@ -3,7 +3,6 @@ package sh.evermind.tests;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -26,15 +25,6 @@ class SettingsTest {
         assertThrows(
             IllegalArgumentException.class, () -> Evermind.builder().apiKeyFile(Path.of(KEY)));
     assertFalse((error + " " + error.getCause()).contains(KEY));
-  }
-
-  @Test
-  void underscoreInAHostNameIsExplained() {
-    var error =
-        assertThrows(
-            IllegalArgumentException.class,
-            () -> Evermind.builder().endpoints("http://stack_locks"));
-    assertTrue(error.getMessage().contains("underscore"));
   }
 
   @Test

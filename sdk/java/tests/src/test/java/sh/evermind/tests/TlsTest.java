@@ -66,12 +66,14 @@ class TlsTest {
     int port = URI.create(cluster.endpoints().get(0)).getPort();
     try (Tunnel tunnel = new Tunnel(port);
         Evermind right = builder(cluster).endpoints("https://localhost:1").build();
-        Evermind wrong = builder(cluster).endpoints("https://wrong.example").build()) {
+        Evermind wrong = builder(cluster).endpoints("https://wrong.example").build();
+        Evermind underscore = builder(cluster).endpoints("https://wrong_name").build()) {
       ProxySelector previous = ProxySelector.getDefault();
       ProxySelector.setDefault(tunnel.selector());
       try {
         assertTrue(right.get("tls").isEmpty());
         assertUntrusted(wrong);
+        assertUntrusted(underscore);
       } finally {
         ProxySelector.setDefault(previous);
       }

@@ -6,11 +6,7 @@ import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
 import java.time.Duration;
-import java.util.List;
-import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLParameters;
-import javax.net.ssl.SSLSocket;
 import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
@@ -135,22 +131,7 @@ final class Connection {
     socket.setTcpNoDelay(true);
     socket.setSoTimeout(0);
     http = new DefaultBHttpClientConnection(LIMITS);
-    http.bind(route.usesTls() ? handshake(tls) : socket);
-  }
-
-  private Socket handshake(SSLContext tls) throws IOException {
-    String name = route.url().getHost();
-    int port = route.address().getPort();
-    var secure = (SSLSocket) tls.getSocketFactory().createSocket(socket, name, port, true);
-    SSLParameters parameters = secure.getSSLParameters();
-    parameters.setEndpointIdentificationAlgorithm("HTTPS");
-    if (!name.contains(".") && !name.startsWith("[")) {
-      // The JDK sends only names with a dot, but a proxy may route by the name of a service.
-      parameters.setServerNames(List.of(new SNIHostName(name)));
-    }
-    secure.setSSLParameters(parameters);
-    secure.startHandshake();
-    return secure;
+    http.bind(route.usesTls() ? Tls.handshake(tls, socket, route) : socket);
   }
 
   private void closeSocket() {

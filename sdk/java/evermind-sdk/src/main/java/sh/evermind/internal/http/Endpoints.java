@@ -1,7 +1,7 @@
 package sh.evermind.internal.http;
 
+import java.io.IOException;
 import java.net.URI;
-import java.net.UnknownHostException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -90,7 +90,7 @@ final class Endpoints {
     List<Route> routes;
     try {
       routes = Route.resolve(url);
-    } catch (UnknownHostException | RuntimeException e) {
+    } catch (IOException | RuntimeException e) {
       transport.monitor.run(() -> failUnresolved(url, Sender.failure(url, e)));
       return;
     }

@@ -1,11 +1,12 @@
 package sh.evermind.internal.http;
 
+import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.ProxySelector;
 import java.net.URI;
-import java.net.UnknownHostException;
+import java.net.URL;
 import java.util.Arrays;
 import java.util.List;
 
@@ -14,20 +15,22 @@ import java.util.List;
  *
  * @param address the node's address, which is unresolved if a proxy resolves it
  */
-record Route(URI url, InetSocketAddress address, Proxy proxy) {
+record Route(URI url, String host, InetSocketAddress address, Proxy proxy) {
   /** Looks up the addresses of a URL, or else the JVM's HTTP proxy for it. It blocks. */
-  static List<Route> resolve(URI url) throws UnknownHostException {
-    int defaultPort = url.getScheme().equals("https") ? 443 : 80;
-    int port = url.getPort() < 0 ? defaultPort : url.getPort();
+  static List<Route> resolve(URI url) throws IOException {
+    // Unlike URI, URL accepts an underscore in a host name.
+    URL parsed = url.toURL();
+    String host = parsed.getHost();
+    int port = parsed.getPort() < 0 ? parsed.getDefaultPort() : parsed.getPort();
     ProxySelector selector = ProxySelector.getDefault();
     List<Proxy> proxies = selector == null ? List.of() : selector.select(url);
     if (!proxies.isEmpty() && proxies.get(0).type() == Proxy.Type.HTTP) {
-      var address = InetSocketAddress.createUnresolved(url.getHost(), port);
-      return List.of(new Route(url, address, proxies.get(0)));
+      var address = InetSocketAddress.createUnresolved(host, port);
+      return List.of(new Route(url, host, address, proxies.get(0)));
     }
-    return Arrays.stream(InetAddress.getAllByName(url.getHost()))
+    return Arrays.stream(InetAddress.getAllByName(host))
         .distinct()
-        .map(address -> new Route(url, new InetSocketAddress(address, port), Proxy.NO_PROXY))
+        .map(address -> new Route(url, host, new InetSocketAddress(address, port), Proxy.NO_PROXY))
         .toList();
   }
 
