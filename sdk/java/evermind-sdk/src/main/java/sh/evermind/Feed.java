@@ -39,6 +39,7 @@ final class Feed implements LockWatcher {
   private final Map<String, List<Long>> listed = new HashMap<>();
 
   private String cursor;
+  private Call previous;
 
   Feed(Core core, WatchRequest request) throws InterruptedException {
     this.core = core;
@@ -129,6 +130,11 @@ final class Feed implements LockWatcher {
     return Outages.outlast(
         () -> {
           Call call = Call.get(path, query).until(Moment.after(WARN_AFTER));
+          if (previous != null) {
+            // Any node has the events, so watchers do not follow their client to the leader.
+            call.stayWith(previous);
+          }
+          previous = call;
           boolean isPoll = query.containsKey("after");
           Reply reply = core.call(isPoll ? call.longPoll(POLL_MAX) : call);
           return reply.failedWith(absent) ? null : reply.orThrow();

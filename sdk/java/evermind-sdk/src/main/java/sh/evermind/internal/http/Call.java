@@ -55,6 +55,9 @@ public final class Call {
   /** The client id of the latest attempt. */
   ClientId clientId;
 
+  /** The endpoint to try first, or null for the best. Afterwards, the endpoint that answered. */
+  Endpoint endpoint;
+
   private Call(String path, String body) {
     this.path = path;
     this.body = body;
@@ -125,6 +128,11 @@ public final class Call {
     return this;
   }
 
+  /** Starts at the node that answered an earlier call, unless that node is slow. */
+  public void stayWith(Call earlier) {
+    endpoint = earlier.endpoint;
+  }
+
   /** Sets the task that runs if an attempt succeeds in its batch after it was given up. */
   public void onLateSuccess(Runnable task) {
     onLateSuccess = task;
@@ -153,7 +161,11 @@ public final class Call {
     };
   }
 
+  boolean isLockOperation() {
+    return path.startsWith("/lock/");
+  }
+
   boolean isNumbered() {
-    return path.startsWith("/lock/") || path.equals(OPEN_SESSION);
+    return isLockOperation() || path.equals(OPEN_SESSION);
   }
 }

@@ -21,6 +21,7 @@ final class Endpoints {
   /** The other nodes may be unreachable, so a busy node is left at most this often. */
   private static final Duration MOVE_EVERY = Duration.ofMinutes(1);
 
+  final LeaderSearch leaderSearch;
   private final Transport transport;
   private final List<Endpoint> order = new ArrayList<>();
   private final Set<URI> resolving = new HashSet<>();
@@ -28,6 +29,7 @@ final class Endpoints {
 
   Endpoints(Transport transport, List<URI> urls) {
     this.transport = transport;
+    leaderSearch = new LeaderSearch(transport.monitor, transport.sender, this);
     urls.forEach(url -> order.add(new Endpoint(transport, url, null)));
     // Otherwise all clients with the same list would use its first node.
     Collections.rotate(order, ThreadLocalRandom.current().nextInt(order.size()));
@@ -37,6 +39,10 @@ final class Endpoints {
     return order.size();
   }
 
+  List<Endpoint> all() {
+    return List.copyOf(order);
+  }
+
   Endpoint best() {
     return order.get(0);
   }
@@ -44,6 +50,11 @@ final class Endpoints {
   /** Returns the best endpoint that meets a condition. */
   Optional<Endpoint> best(Predicate<Endpoint> condition) {
     return order.stream().filter(condition).findFirst();
+  }
+
+  /** Returns an endpoint, or the best endpoint if that is null, slow or no longer in use. */
+  Endpoint orBest(Endpoint endpoint) {
+    return endpoint != null && !endpoint.isSlow && order.contains(endpoint) ? endpoint : best();
   }
 
   /** Moves all calls away from a node after a late or failed request. */
@@ -67,6 +78,14 @@ final class Endpoints {
     }
   }
 
+  /** Sends new calls to a node, unless a lookup has removed it. */
+  void prefer(Endpoint endpoint) {
+    if (order.remove(endpoint)) {
+      endpoint.isSlow = false;
+      order.add(0, endpoint);
+    }
+  }
+
   void leaveBusyNode() {
     if (mayMoveAt.isPast()) {
       mayMoveAt = Moment.after(MOVE_EVERY);
@@ -82,6 +101,7 @@ final class Endpoints {
   }
 
   void retire() {
+    leaderSearch.stop();
     order.forEach(Endpoint::retire);
   }
 
@@ -112,6 +132,7 @@ final class Endpoints {
     int room = ADDRESSES_MAX - of(url).size();
     added.stream().limit(room).forEach(route -> order.add(new Endpoint(transport, url, route)));
     sort();
+    of(url).forEach(leaderSearch::include);
   }
 
   /** Addresses from an earlier lookup stay in use. */

@@ -140,7 +140,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       // After a restart of the node, each idle connection would cost a retry.
       lane.closeIdle();
     }
-    judgeNode(replies);
+    judgeNode(replies, result.response());
     for (int i = 0; i < replies.size(); i++) {
       Reply reply = replies.get(i);
       if (!batch.isSingle() && (reply.status() == 429 || reply.isQueued())) {
@@ -151,11 +151,14 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     }
   }
 
-  private void judgeNode(List<Reply> replies) {
+  private void judgeNode(List<Reply> replies, Connection.Response response) {
     for (Reply reply : replies) {
       if (reply.failure() == null
           || !(reply.failure().isTemporary() || reply.failure().isForeign())) {
         transport.endpoints.markHealthy(lane.endpoint);
+        if (batch.attempts.get(0).call.isLockOperation()) {
+          transport.endpoints.leaderSearch.record(response);
+        }
         return;
       }
     }

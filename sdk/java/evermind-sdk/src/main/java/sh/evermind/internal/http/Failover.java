@@ -49,7 +49,7 @@ final class Failover implements TimerGroup.Member {
 
   void start() {
     transport.calls.add(this, call.deadline);
-    enqueue(transport.endpoints.best(), true);
+    enqueue(transport.endpoints.orBest(call.endpoint), true);
   }
 
   void abort(Failure failure) {
@@ -247,6 +247,7 @@ final class Failover implements TimerGroup.Member {
         operation.answered();
       }
     }
+    call.endpoint = attempt.lane.endpoint;
     attempts.forEach(Attempt::discard);
     finish(history.interpret(reply));
   }

@@ -24,6 +24,7 @@ import sh.evermind.internal.runtime.Durations;
  */
 public final class Sender {
   private static final String USER_AGENT = "evermind-java/0.2.0";
+  private static final Request READINESS = new Request("/readyz", null, null, null, null);
 
   private final Reloadable<String> apiKey;
   private final Reloadable<SSLContext> tls;
@@ -47,6 +48,17 @@ public final class Sender {
         (result.reply.status() == 401 && !Objects.equals(apiKey.reload(), key))
             || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
     return isOutdated ? send(connection, request, listener, apiKey.get(), tls.get()) : result;
+  }
+
+  /** Sends a health check, without credentials. It blocks, and returns null without a response. */
+  Connection.Response checkReadiness(Connection connection) {
+    return send(connection, READINESS, new Listener() {}, null, tls.get()).response;
+  }
+
+  /** Returns true if the response names another cluster than the client's, even a successor. */
+  boolean isFromAnotherCluster(Connection.Response response) {
+    String identity = response.header("evermind-cluster");
+    return clusterId != null && !identity.isEmpty() && !identity.startsWith(clusterId + "/");
   }
 
   /** Returns the reply, unless it is from a cluster that the client has left. */
@@ -119,7 +131,7 @@ public final class Sender {
     http.addHeader("Host", route.url().getRawAuthority());
     http.addHeader("User-Agent", USER_AGENT);
     addIfPresent(http, "Authorization", key == null ? null : "Bearer " + key);
-    addIfPresent(http, "Evermind-Cluster", clusterId);
+    addIfPresent(http, "Evermind-Cluster", request == READINESS ? null : clusterId);
     addIfPresent(http, "Evermind-Client", request.client());
     addIfPresent(http, "Evermind-Operation", request.operation());
     addIfPresent(http, "traceparent", request.traceparent());

@@ -1,0 +1,90 @@
+package sh.evermind.internal.http;
+
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.Map;
+import sh.evermind.internal.runtime.Moment;
+import sh.evermind.internal.runtime.Monitor;
+
+/**
+ * Moves the new calls of a client from a follower to the leader, which saves each a round trip
+ * (docs/reference/clients.md). Probes are outside the lanes, so they delay no call.
+ */
+final class LeaderSearch {
+  /** A client that makes fewer operations would not repay the probes. */
+  private static final int MISSES_MAX = 10;
+
+  private static final Duration SEARCH_EVERY = Duration.ofSeconds(10);
+  private static final Duration SEARCH_MAX = Duration.ofSeconds(2);
+
+  private final Monitor monitor;
+  private final Sender sender;
+  private final Endpoints endpoints;
+
+  /** The probes of the search in progress, including those that have ended. */
+  private final Map<Endpoint, Connection> probes = new HashMap<>();
+
+  private boolean isActive;
+  private int misses;
+  private Moment mayStartAt = Moment.now();
+
+  LeaderSearch(Monitor monitor, Sender sender, Endpoints endpoints) {
+    this.monitor = monitor;
+    this.sender = sender;
+    this.endpoints = endpoints;
+  }
+
+  /** Counts the response to a lock operation or a batch, and starts a search if that is due. */
+  void record(Connection.Response response) {
+    misses = isPreferred(response) ? 0 : Math.min(misses + 1, MISSES_MAX);
+    if (misses == MISSES_MAX && endpoints.count() > 1 && mayStartAt.isPast()) {
+      mayStartAt = Moment.after(SEARCH_EVERY);
+      isActive = true;
+      monitor.schedule(SEARCH_MAX, this::stop);
+      endpoints.all().forEach(this::include);
+    }
+  }
+
+  /** Probes an endpoint, once during a search. A lookup calls this again with its addresses. */
+  void include(Endpoint endpoint) {
+    if (!isActive || endpoint == endpoints.best() || probes.containsKey(endpoint)) {
+      return;
+    }
+    if (endpoint.route == null) {
+      endpoints.resolve(endpoint.url);
+    } else {
+      Connection connection = new Connection(endpoint.route);
+      probes.put(endpoint, connection);
+      monitor.offload(() -> probe(endpoint, connection));
+    }
+  }
+
+  void stop() {
+    isActive = false;
+    probes.values().forEach(Connection::close);
+    probes.clear();
+  }
+
+  /** Runs in an I/O thread. */
+  private void probe(Endpoint endpoint, Connection connection) {
+    Connection.Response response = sender.checkReadiness(connection);
+    if (response != null && response.head().getCode() == 200 && isPreferred(response)) {
+      monitor.run(() -> moveTo(endpoint, connection, response));
+    } else {
+      connection.close();
+    }
+  }
+
+  private void moveTo(Endpoint leader, Connection connection, Connection.Response response) {
+    if (!sender.isFromAnotherCluster(response) && probes.remove(leader, connection)) {
+      stop();
+      misses = 0;
+      leader.lane(Lane.Kind.OTHERS).giveBack(connection);
+      endpoints.prefer(leader);
+    }
+  }
+
+  private static boolean isPreferred(Connection.Response response) {
+    return response.header("evermind-prefer").equals("this-node");
+  }
+}
