@@ -56,6 +56,7 @@ record Command(JsonObject fields) {
         case "timeout" -> builder.timeout(time(name));
         case "prefix" -> builder.prefix(text(name));
         case "reentryCheck" -> builder.reentryCheck(fields.getBoolean(name));
+        case "asyncRelease" -> builder.asyncRelease(fields.getBoolean(name));
         case "telemetry", "traceparent" -> builder.telemetry(new Hook(this));
         default -> {}
       }

@@ -196,6 +196,16 @@ public final class Evermind extends Locker implements LockClient {
       return this;
     }
 
+    /**
+     * Sets whether {@code withLock} and {@link HeldLock#close} return once the leader has checked
+     * and ordered the release, before it is committed. If that leader then fails, other clients
+     * find the lock held until this client has repeated the release. The default is true.
+     */
+    public Builder asyncRelease(boolean isEnabled) {
+      settings.releasesAsync = isEnabled;
+      return this;
+    }
+
     /** Sets the hook for metrics and traces. By default there is none. */
     public Builder telemetry(Telemetry telemetry) {
       settings.telemetry = Objects.requireNonNull(telemetry, "telemetry");
@@ -240,7 +250,9 @@ public final class Evermind extends Locker implements LockClient {
     public Evermind build() {
       String owner = settings.resolveOwner();
       Transport transport = settings.connect(settings.resolveApiKey());
-      return new Evermind(new Core(transport, settings.prefix, owner, settings.checksReentry));
+      return new Evermind(
+          new Core(
+              transport, settings.prefix, owner, settings.checksReentry, settings.releasesAsync));
     }
 
     /**
@@ -252,7 +264,7 @@ public final class Evermind extends Locker implements LockClient {
      */
     public String createApiKey(String licenceKey) throws InterruptedException {
       var body = Map.of("licenceKey", Arguments.token("licenceKey", licenceKey, 1_024));
-      Core core = new Core(settings.connect(Reloadable.of(null)), "", null, false);
+      Core core = new Core(settings.connect(Reloadable.of(null)), "", null, false, false);
       try {
         Reply reply = core.call(Call.post("/api-key", new JsonObject(body)).once());
         if (reply.body().get("apiKey") instanceof String apiKey) {

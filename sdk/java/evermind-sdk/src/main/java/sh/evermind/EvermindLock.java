@@ -110,7 +110,7 @@ public final class EvermindLock implements Lock {
     if (HELD.get().isEmpty()) {
       HELD.remove();
     }
-    entry.lock().close();
+    entry.lock().release();
   }
 
   /** Throws {@link UnsupportedOperationException}: a distributed lock has no conditions. */

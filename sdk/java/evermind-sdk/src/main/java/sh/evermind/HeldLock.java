@@ -103,14 +103,19 @@ public final class HeldLock extends Grant implements AutoCloseable {
   }
 
   /**
-   * Releases the lock within the client's timeout, even if the thread is interrupted.
+   * Releases the lock within the client's timeout, even if the thread is interrupted. It returns
+   * once the leader has checked and ordered the release, unless {@link
+   * Evermind.Builder#asyncRelease} is off. Use {@link #release()} to wait for the commit.
    *
    * @throws LockLostException if the lock was lost, so that the work may have overlapped with
    *     another holder
    */
   @Override
   public void close() {
-    release();
+    hold.finish(Duration.ZERO);
+    String traceparent = core.reporter.traceparent();
+    core.callers.awaitUninterruptibly(done -> hold.close(traceparent, done));
+    throwIfLost();
   }
 
   /** Makes an exclusive lock shared, unless it is lost or released. */

@@ -40,6 +40,7 @@ final class Settings {
   Reloadable<SSLContext> tls;
   Duration timeout = Duration.ofSeconds(3);
   boolean checksReentry = true;
+  boolean releasesAsync = true;
   Telemetry telemetry;
   String prefix = "";
   String owner;

@@ -20,6 +20,7 @@ import sh.evermind.Evermind;
  * @param owner Label that other clients see, 1 to 128 bytes. The default is user@host:pid.
  * @param timeout Time limit of a call after its wait has run out. The default is 3 s.
  * @param reentryCheck Refuse a nested acquire that would wait for itself.
+ * @param asyncRelease End a scoped call once the leader has accepted its release.
  * @param health Options of the health indicator.
  * @param shedlock Options of the ShedLock provider.
  */
@@ -33,6 +34,7 @@ public record EvermindProperties(
     String owner,
     Duration timeout,
     @DefaultValue("true") boolean reentryCheck,
+    @DefaultValue("true") boolean asyncRelease,
     @DefaultValue Health health,
     @DefaultValue ShedLock shedlock) {
 
@@ -52,7 +54,8 @@ public record EvermindProperties(
 
   /** Returns a builder with these properties, for an application that defines its own client. */
   public Evermind.Builder toBuilder() {
-    Evermind.Builder builder = Evermind.builder().reentryCheck(reentryCheck);
+    Evermind.Builder builder =
+        Evermind.builder().reentryCheck(reentryCheck).asyncRelease(asyncRelease);
     List<String> endpoints = baseUrl.stream().filter(StringUtils::hasText).toList();
     if (!endpoints.isEmpty()) {
       builder.endpoints(endpoints);

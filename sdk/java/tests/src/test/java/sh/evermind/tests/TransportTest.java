@@ -186,7 +186,7 @@ class TransportTest {
                     reply(200, "{}").handle(exchange);
                   }
                 }));
-    Core core = new Core(transport, "", null, true);
+    Core core = new Core(transport, "", null, true, true);
     try {
       var open = core.callers.submit(core.task(acquire()), Reply::failure);
       Error fault = new OutOfMemoryError("injected");

@@ -15,6 +15,8 @@ final class Attempt {
   /** The request with this attempt, or null while it is queued. */
   Exchange exchange;
 
+  boolean isAccepted;
+  private boolean prefersAsync;
   private boolean isOpen = true;
 
   Attempt(Failover failover, Window window, Endpoint endpoint, boolean isFree) {
@@ -42,6 +44,8 @@ final class Attempt {
   void sentIn(Exchange request) {
     exchange = request;
     call.deliveries++;
+    prefersAsync = call.prefersAsync;
+    call.prefersAsync = false;
     failover.onSent(this);
   }
 
@@ -54,6 +58,14 @@ final class Attempt {
       failover.onReply(this, new Reply(reply.json(), reply.failure(), sent));
     } else if (reply.failure() == null) {
       call.onLateSuccess.run();
+    }
+  }
+
+  /** Handles the acceptance of its request. The attempt stays open until the body arrives. */
+  void onAccepted() {
+    if (isOpen && prefersAsync) {
+      isAccepted = true;
+      call.onAccepted.run();
     }
   }
 

@@ -85,8 +85,11 @@ final class Batch {
       }
       json.append("\",\"body\":").append(request.body()).append('}');
     }
+    // Releases have their own lane, so their batch has no other operations.
+    boolean prefersAsync = requests.stream().anyMatch(Request::prefersAsync);
+    String traceparent = requests.get(0).traceparent();
     return new Request(
-        "/v1/batch", json.append(']').toString(), null, null, requests.get(0).traceparent());
+        "/v1/batch", json.append(']').toString(), null, null, traceparent, prefersAsync);
   }
 
   /** Returns a reply for each attempt, or null if the peer refuses batches. */

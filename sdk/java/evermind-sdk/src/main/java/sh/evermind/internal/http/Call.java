@@ -45,6 +45,12 @@ public final class Call {
   boolean isAlone;
   Runnable onLateSuccess = () -> {};
   Consumer<Failure> onFailure = failure -> {};
+  Runnable onAccepted;
+
+  /** True if the next request asks for an acceptance. */
+  boolean prefersAsync;
+
+  boolean wasAnsweredInOrder;
 
   /** The number of requests that may have reached a node. */
   int deliveries;
@@ -136,6 +142,17 @@ public final class Call {
   /** Sets the task that runs if an attempt succeeds in its batch after it was given up. */
   public void onLateSuccess(Runnable task) {
     onLateSuccess = task;
+  }
+
+  /** Asks the leader to accept the first request of a release, and runs the task if it does. */
+  public void preferAsync(Runnable task) {
+    prefersAsync = true;
+    onAccepted = task;
+  }
+
+  /** Returns true if the reply was the body of the acceptance, so no later call overtook it. */
+  public boolean wasAnsweredInOrder() {
+    return wasAnsweredInOrder;
   }
 
   /** Sets the observer of the failures that are retried. */

@@ -44,7 +44,7 @@ final class Connection {
   private volatile Socket socket;
   private volatile boolean isClosed;
 
-  /** A response, whose body is empty if it was too large. */
+  /** A response, whose body is empty if it was too large or has not been read. */
   record Response(ClassicHttpResponse head, byte[] body) {
     String header(String name) {
       Header header = head.getFirstHeader(name);
@@ -58,6 +58,9 @@ final class Connection {
     default boolean beginWrite() {
       return true;
     }
+
+    /** Reports the head of the response, before its body is read. */
+    default void onHead(Response response) {}
   }
 
   Connection(Route route) {
@@ -79,6 +82,7 @@ final class Connection {
       }
       HttpCoreContext context = HttpCoreContext.create();
       ClassicHttpResponse head = EXECUTOR.execute(request, http, context);
+      listener.onHead(new Response(head, new byte[0]));
       byte[] body = read(head.getEntity());
       if (body.length > RESPONSE_BYTES_MAX) {
         return new Response(head, new byte[0]);

@@ -26,6 +26,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** True if the node may hold the request until a lock is free, or until there is an event. */
   final boolean mayWait;
 
+  /** True if the leader has accepted the releases, and only their results are outstanding. */
+  boolean isAccepted;
+
   private final Transport transport;
   private final Lane lane;
   private final Connection connection;
@@ -54,12 +57,20 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** Sends the request and delivers its replies. It blocks, outside the monitor. */
   void run() {
     Sender.Result result = transport.sender.send(connection, batch.encode(), this);
-    transport.monitor.run(() -> accept(result));
+    transport.monitor.run(() -> complete(result));
   }
 
   @Override
   public boolean beginWrite() {
     return phase.compareAndExchange(Phase.CONNECTING, Phase.WRITTEN) != Phase.WITHDRAWN;
+  }
+
+  @Override
+  public void onHead(Connection.Response response) {
+    if (response.head().getCode() == 202
+        && response.header("preference-applied").equalsIgnoreCase(Request.RESPOND_ASYNC)) {
+      transport.monitor.run(() -> onAccepted(response));
+    }
   }
 
   @Override
@@ -121,7 +132,15 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     return true;
   }
 
-  private void accept(Sender.Result result) {
+  private void onAccepted(Connection.Response response) {
+    if (!transport.sender.isFromAnotherCluster(response)) {
+      isAccepted = true;
+      batch.attempts.forEach(Attempt::onAccepted);
+      lane.dispatch();
+    }
+  }
+
+  private void complete(Sender.Result result) {
     if (!transport.exchanges.remove(this)) {
       return;
     }

@@ -81,7 +81,8 @@ final class Failover implements TimerGroup.Member {
   Request request() {
     String client = operation == null ? null : operation.clientHeader();
     String number = operation == null ? null : operation.header();
-    return new Request(call.path, window.body(), client, number, call.traceparent);
+    return new Request(
+        call.path, window.body(), client, number, call.traceparent, call.prefersAsync);
   }
 
   /** Moves the latest attempt, which is still queued, unless that is a move to a slow node. */
@@ -248,6 +249,7 @@ final class Failover implements TimerGroup.Member {
       }
     }
     call.endpoint = attempt.lane.endpoint;
+    call.wasAnsweredInOrder = attempt.isAccepted;
     attempts.forEach(Attempt::discard);
     finish(history.interpret(reply));
   }

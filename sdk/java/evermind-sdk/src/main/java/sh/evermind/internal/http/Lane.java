@@ -126,7 +126,7 @@ final class Lane implements TimerGroup.Member {
   private boolean isGathering() {
     int recent = 0;
     for (Worker worker : workers) {
-      if (worker.exchange != null && !worker.exchange.sent.plus(RECENT_FOR).isPast()) {
+      if (worker.isRecent()) {
         recent++;
       }
     }
@@ -183,6 +183,11 @@ final class Lane implements TimerGroup.Member {
         exchange.run();
         transport.monitor.run(this::advance);
       }
+    }
+
+    /** An accepted request does not count: the next release would wait for its commit. */
+    boolean isRecent() {
+      return exchange != null && !exchange.isAccepted && !exchange.sent.plus(RECENT_FOR).isPast();
     }
 
     boolean isWaiting() {

@@ -45,6 +45,18 @@ public record Reply(Object json, Failure failure, Moment sent) {
     return new Reply(json, failure, null);
   }
 
+  /**
+   * Interprets the body of a 202, whose error has no status of its own. Only the end of the grant
+   * is final. Any other error is retried, and the retry gets the real status.
+   */
+  Reply afterAcceptance() {
+    if (failure == null) {
+      return this;
+    }
+    int status = failure.endsGrant() ? 409 : 503;
+    return failed(new Failure(failure.code(), failure.message(), status, Duration.ZERO, null));
+  }
+
   /** Returns the body, which is empty unless the response had a JSON object. */
   public JsonObject body() {
     return json instanceof JsonObject body ? body : new JsonObject();

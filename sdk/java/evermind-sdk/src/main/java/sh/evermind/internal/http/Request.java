@@ -7,8 +7,17 @@ package sh.evermind.internal.http;
  * @param client the header {@code Evermind-Client}, or null
  * @param operation the header {@code Evermind-Operation}, or null
  * @param traceparent the header {@code traceparent}, or null
+ * @param prefersAsync true for the header {@code Prefer: respond-async}
  */
-record Request(String path, String body, String client, String operation, String traceparent) {
+record Request(
+    String path,
+    String body,
+    String client,
+    String operation,
+    String traceparent,
+    boolean prefersAsync) {
+  static final String RESPOND_ASYNC = "respond-async";
+
   @Override
   public String toString() {
     // The other fields have secrets.

@@ -24,7 +24,7 @@ import sh.evermind.internal.runtime.Durations;
  */
 public final class Sender {
   private static final String USER_AGENT = "evermind-java/0.2.0";
-  private static final Request READINESS = new Request("/readyz", null, null, null, null);
+  private static final Request READINESS = new Request("/readyz", null, null, null, null, false);
 
   private final Reloadable<String> apiKey;
   private final Reloadable<SSLContext> tls;
@@ -118,7 +118,8 @@ public final class Sender {
       Duration retryAfter = Durations.ofMillis(1e3 * number(response.header("retry-after")));
       Reply reply =
           Reply.of(response.head().getCode(), parse(response.body()), retryAfter, secrets);
-      return new Result(reply, response, secrets);
+      boolean isAsync = request.prefersAsync() && response.head().getCode() == 202;
+      return new Result(isAsync ? reply.afterAcceptance() : reply, response, secrets);
     } catch (IOException | HttpException | RuntimeException e) {
       Exception error = secrets.areIn(e) ? new IOException(secrets.redact(e.toString())) : e;
       return new Result(Reply.failed(failure(connection.route.url(), error)), null, secrets);
@@ -135,6 +136,7 @@ public final class Sender {
     addIfPresent(http, "Evermind-Client", request.client());
     addIfPresent(http, "Evermind-Operation", request.operation());
     addIfPresent(http, "traceparent", request.traceparent());
+    addIfPresent(http, "Prefer", request.prefersAsync() ? Request.RESPOND_ASYNC : null);
     if (request.body() != null) {
       byte[] body = request.body().getBytes(StandardCharsets.UTF_8);
       http.addHeader("Content-Type", "application/json");

@@ -54,6 +54,7 @@ public final class Acquisition {
   /** The lock's session, or null. */
   final KeptSession session;
 
+  final Duration wait;
   final Moment waitEnd;
 
   /** The moment before the latest call. Earlier calls were refused. */
@@ -69,7 +70,6 @@ public final class Acquisition {
   private final Kind kind;
   private final boolean ownsUuid;
   private final JsonObject body;
-  private final Duration wait;
   private final Telemetry.Acquire span;
   private final String traceparent;
   private Call call;
@@ -148,12 +148,21 @@ public final class Acquisition {
     return "the lock \"" + keys.get(0) + '"';
   }
 
+  Moment deadline() {
+    return waitEnd.plus(core.transport.timeout);
+  }
+
+  /** Tries to get the lock within this time, and returns the task that cancels that. */
+  Runnable attempt(Duration time, Consumer<Reply> done) {
+    return time.isZero() ? send(time, done) : Waiter.start(this, time, done);
+  }
+
   /** Sends a call that waits in the cluster for this time, and returns the task that cancels it. */
   Runnable send(Duration window, Consumer<Reply> done) {
     started = Moment.now();
     call = Call.post(Call.ACQUIRE, body).traced(traceparent);
     call.waitFor(window, keys.size() > 1 ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
-    call.until(waitEnd.plus(core.transport.timeout));
+    call.until(deadline());
     if (kind == Kind.CANDIDATE) {
       call.successorAfter(CANDIDATE_SUCCESSOR);
     }
@@ -190,7 +199,7 @@ public final class Acquisition {
       keep.accept(Reply.failed(session.loss.failure()));
       return () -> {};
     }
-    return wait.isZero() ? send(wait, keep) : Waiter.start(this, wait, keep);
+    return core.acceptedReleases.acquire(this, keep);
   }
 
   private <T> T handOver(Supplier<T> result) {

@@ -20,7 +20,7 @@ public final class Callers {
   private final Monitor monitor;
   private final Executor futures;
 
-  /** Work that starts in the monitor, and reports its outcome there. */
+  /** Work that starts in the monitor, and reports its outcome there. Only the first counts. */
   @FunctionalInterface
   public interface Task {
     /** Starts the work, and returns the task that cancels it. */

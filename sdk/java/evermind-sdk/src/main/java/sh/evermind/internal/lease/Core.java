@@ -35,6 +35,7 @@ public final class Core {
   public final Reporter reporter;
   public final String prefix;
   public final boolean checksReentry;
+  final boolean releasesAsync;
 
   /** The default owner label, or null. */
   final String owner;
@@ -44,6 +45,7 @@ public final class Core {
   final TimerGroup<Hold> holds;
   final TimerGroup<KeptSession> sessions;
   final TimerGroup<Release> releases;
+  final AcceptedReleases acceptedReleases;
   Waiter.Queues waiters;
   private final Monitor monitor;
   private final AtomicReference<Thread> firstCloser = new AtomicReference<>();
@@ -52,17 +54,24 @@ public final class Core {
   /** The threads that wait until the first call of {@link #close} has ended. */
   private final Set<Thread> laterClosers = ConcurrentHashMap.newKeySet();
 
-  public Core(Transport transport, String prefix, String owner, boolean checksReentry) {
+  public Core(
+      Transport transport,
+      String prefix,
+      String owner,
+      boolean checksReentry,
+      boolean releasesAsync) {
     this.transport = transport;
     this.prefix = prefix;
     this.owner = owner;
     this.checksReentry = checksReentry;
+    this.releasesAsync = releasesAsync;
     monitor = transport.monitor;
     reporter = transport.reporter;
     callers = new Callers(monitor);
     holds = new TimerGroup<>(monitor);
     sessions = new TimerGroup<>(monitor);
     releases = new TimerGroup<>(monitor);
+    acceptedReleases = new AcceptedReleases(monitor);
     waiters = new Waiter.Queues(monitor);
     watchdog = new Watchdog(monitor, reporter, this::recover);
     watchdog.start();
@@ -136,6 +145,7 @@ public final class Core {
   private void beginClose(Thread closer) {
     transport.beginClose();
     waiters.fail(Failure.CLOSED);
+    acceptedReleases.failAcquires(Failure.CLOSED);
     for (Hold hold : holds.snapshot()) {
       if (!hold.isFinished()) {
         hold.lose(Failure.CLOSED);
@@ -197,6 +207,7 @@ public final class Core {
     transport.reset(failure);
     waiters.fail(failure);
     waiters = new Waiter.Queues(monitor);
+    acceptedReleases.failAcquires(failure);
     callers.failAll(failure);
     holds.restart();
     sessions.restart();

@@ -10,6 +10,8 @@ import sh.evermind.internal.runtime.TimerGroup;
 
 /** A held lock that the client keeps alive, by its lease or by its session. */
 public abstract class Hold implements TimerGroup.Member {
+  private static final Reply ACCEPTED = new Reply(null, null, null);
+
   public final Loss loss;
   final Acquisition acquisition;
   final Core core;
@@ -69,6 +71,21 @@ public abstract class Hold implements TimerGroup.Member {
     }
     end();
     return release.await(done);
+  }
+
+  /**
+   * Like {@link #release(String, Consumer)}, but also reports an acceptance as a success. The
+   * outcome may follow as a second report.
+   */
+  public final Runnable close(String traceparent, Consumer<Reply> done) {
+    boolean mayAsk = core.releasesAsync && release == null && !loss.check() && !left().isZero();
+    Runnable cancel = release(traceparent, done);
+    if (mayAsk) {
+      release.preferAsync(acquisition.keys, () -> done.accept(ACCEPTED));
+    } else if (release.isAccepted()) {
+      done.accept(ACCEPTED);
+    }
+    return cancel;
   }
 
   /** Releases the lock in the background. */
@@ -159,8 +176,8 @@ public abstract class Hold implements TimerGroup.Member {
   }
 
   private void conclude(Failure failure, boolean isDoubted) {
-    // Only a confirmed release shows that a doubted lock was held until then.
-    if (failure != null && (isDoubted || failure.endsGrant())) {
+    // Only an accepted or confirmed release shows that a doubted lock was held until then.
+    if (failure != null && !release.isAccepted() && (isDoubted || failure.endsGrant())) {
       lose(failure);
     }
   }

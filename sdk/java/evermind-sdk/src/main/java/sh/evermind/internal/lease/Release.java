@@ -26,17 +26,26 @@ public final class Release implements TimerGroup.Member {
   /** The pause after a refusal that the transport does not retry, such as a proxy's 4xx. */
   private static final Duration AGAIN = Duration.ofMillis(500);
 
+  /** A timer that is this late shows that the process was paused. */
+  private static final Duration PAUSE_MIN = Duration.ofMillis(100);
+
   private final Core core;
   private final Supplier<Call> request;
   private final String key;
   private final KeptSession session;
-  private final Moment answerAt;
-  private final Moment end;
   private final List<Consumer<Reply>> callers = new ArrayList<>(2);
+  private Moment answerAt;
+  private Moment end;
+  private Call call;
+
+  /** The call that the leader has accepted, or null. */
+  private Call accepted;
+
   private Reply answer;
   private Failure trouble = Failure.UNANSWERED;
   private Moment againAt = Moment.NEVER;
   private Runnable cancel = () -> {};
+  private boolean wasPaused;
   private boolean isOver;
 
   private Release(
@@ -85,6 +94,12 @@ public final class Release implements TimerGroup.Member {
 
   @Override
   public Moment tick(Moment now) {
+    if (isAccepted() && answer == null && !wasPaused && now.isAfter(answerAt.plus(PAUSE_MIN))) {
+      // A serverless function is frozen right after its call, with the confirmation unread.
+      wasPaused = true;
+      answerAt = now.plus(core.transport.timeout);
+      end = end.isAfter(answerAt) ? end : answerAt;
+    }
     boolean isLate = !answerAt.isAfter(now);
     if (isLate) {
       answer(Reply.failed(trouble));
@@ -104,6 +119,28 @@ public final class Release implements TimerGroup.Member {
     return Moment.earlier(againAt, isLate ? now.plus(AGAIN) : answerAt);
   }
 
+  /**
+   * Asks for an acceptance, and runs the task after it. This must follow {@link #start} within one
+   * section of the monitor, while the request is still queued.
+   */
+  void preferAsync(List<String> keys, Runnable task) {
+    call.preferAsync(
+        () -> {
+          accepted = call;
+          core.acceptedReleases.add(this, keys);
+          task.run();
+        });
+  }
+
+  boolean isAccepted() {
+    return accepted != null;
+  }
+
+  /** Returns true unless the leader that accepted this release has also reported its outcome. */
+  boolean mayBeOvertaken() {
+    return !accepted.wasAnsweredInOrder();
+  }
+
   void giveUp() {
     finish(Reply.failed(trouble));
     cancel.run();
@@ -116,12 +153,12 @@ public final class Release implements TimerGroup.Member {
 
   private void send() {
     againAt = Moment.NEVER;
-    Call call = request.get().until(end);
+    call = request.get().until(end);
     call.onFailure(failure -> trouble = failure);
-    cancel = core.transport.start(call, this::accept);
+    cancel = core.transport.start(call, this::onReply);
   }
 
-  private void accept(Reply reply) {
+  private void onReply(Reply reply) {
     Failure failure = reply.failure();
     // After a 401, the API key file may get a new key.
     if (failure == null
@@ -130,13 +167,20 @@ public final class Release implements TimerGroup.Member {
       finish(reply);
     } else if (!isOver) {
       trouble = failure;
-      answer(reply);
+      if (!isAccepted()) {
+        answer(reply);
+      }
       sendLater();
     }
   }
 
   private void finish(Reply reply) {
     core.releases.remove(this);
+    core.acceptedReleases.remove(this);
+    // A later call has a new number, so it is refused if the accepted call has succeeded.
+    if (call == accepted && reply.failure() != null && reply.failure().endsGrant()) {
+      warn("was accepted, but then refused", reply.failure());
+    }
     if (!isOver && key != null) {
       core.reporter.emit(hook -> hook.released(key, isConfirmed(reply)));
     }
@@ -148,14 +192,15 @@ public final class Release implements TimerGroup.Member {
     if (answer == null) {
       answer = reply;
       if (key != null && !isConfirmed(reply)) {
-        core.reporter.warn(
-            "the release of the lock \""
-                + key
-                + "\" is not confirmed: "
-                + reply.failure().message());
+        warn("is not confirmed", reply.failure());
       }
       callers.forEach(caller -> caller.accept(reply));
     }
+  }
+
+  private void warn(String problem, Failure failure) {
+    core.reporter.warn(
+        "the release of the lock \"" + key + "\" " + problem + ": " + failure.message());
   }
 
   /** Returns true if the cluster reports that the uuid no longer holds the lock. */
