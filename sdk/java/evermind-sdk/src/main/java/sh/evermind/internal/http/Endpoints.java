@@ -89,6 +89,8 @@ final class Endpoints {
   void leaveBusyNode() {
     if (mayMoveAt.isPast()) {
       mayMoveAt = Moment.after(MOVE_EVERY);
+      // Back at the leader, the client could not leave it again before then.
+      leaderSearch.pauseUntil(mayMoveAt);
       markSlow(best());
     }
   }

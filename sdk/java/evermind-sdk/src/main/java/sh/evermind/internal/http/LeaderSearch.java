@@ -59,6 +59,11 @@ final class LeaderSearch {
     }
   }
 
+  void pauseUntil(Moment time) {
+    stop();
+    mayStartAt = time;
+  }
+
   void stop() {
     isActive = false;
     probes.values().forEach(Connection::close);
