@@ -185,7 +185,7 @@ final class Failover implements TimerGroup.Member {
       abort(history.failure());
     } else {
       retryReason = failure.code();
-      wakeAt(pacing.retryAt(attempt, failure));
+      wakeAt(pacing.retryAt(attempt, failure, transport.endpoints.count() == 1));
       if (++retries % WARN_EVERY == 0 && !call.wait.isZero()) {
         transport.reporter.warn("still waiting for the cluster: " + failure.message());
       }

@@ -37,6 +37,7 @@ final class Pacing {
   private Duration backoff = BACKOFF_MIN;
   private Moment positionEnd = Moment.now();
   private boolean hasHedged;
+  private boolean wasCut;
 
   Pacing(Call call, Duration timeout) {
     this.call = call;
@@ -103,11 +104,11 @@ final class Pacing {
   }
 
   /** Returns the time of the retry: with exponential backoff and full jitter. */
-  Moment retryAt(Attempt failed, Failure failure) {
+  Moment retryAt(Attempt failed, Failure failure, boolean isSoleEndpoint) {
     if (isHeldOff(failure)) {
       backoff = BACKOFF_MIN;
     } else if (failed.mayWait() && !waitEnd.isPast()) {
-      recordDisconnect(failed.exchange.sent.elapsed(), failure);
+      recordDisconnect(failed.exchange.sent.elapsed(), failure, isSoleEndpoint);
     }
     // A long delay would waste the rest of a short time limit.
     Duration ceiling = clamp(scale(call.deadline.remaining(), 0.5), scale(BACKOFF_MIN, 4), backoff);
@@ -116,14 +117,17 @@ final class Pacing {
     return Moment.after(leastDelay(failure).plus(scale(ceiling, jitter)));
   }
 
-  private void recordDisconnect(Duration age, Failure failure) {
+  private void recordDisconnect(Duration age, Failure failure, boolean isSoleEndpoint) {
     if (age.compareTo(WAITING_MIN) < 0) {
       return;
     }
     recordWaiting();
     // A proxy that closes waiting requests will do so again, so the next successor starts earlier.
-    if (failure.isForeign() || (failure.isBroken() && age.compareTo(IDLE_CUT_MIN) >= 0)) {
+    // One cut among several endpoints is more likely a failed leader, which had all waiters.
+    boolean isCut = failure.isBroken() && age.compareTo(IDLE_CUT_MIN) >= 0;
+    if (failure.isForeign() || (isCut && (wasCut || isSoleEndpoint))) {
       successorMax = clamp(scale(age, 0.8), WAITING_MIN, successorMax);
     }
+    wasCut |= isCut;
   }
 }
