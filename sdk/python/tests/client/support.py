@@ -1,9 +1,13 @@
+import asyncio
+import contextlib
+import inspect
 import os
 import subprocess
 import sys
 import textwrap
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
 
 import evermind
 import evermind.aio
@@ -27,6 +31,32 @@ def waiting(client: evermind.Client, key: str) -> int:
 def aio_twin(cluster: DevCluster, client: evermind.Client) -> evermind.aio.Client:
     """Create an asyncio client that shares the locks of `client`."""
     return evermind.aio.Client(cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix)
+
+
+async def call(method: Any, *args: object, **options: object) -> Any:
+    """Call a method of either API."""
+    if inspect.iscoroutinefunction(method):
+        return await method(*args, **options)
+    return await asyncio.to_thread(method, *args, **options)
+
+
+async def close(client: evermind.Client | evermind.aio.Client) -> None:
+    await call(client.close if isinstance(client, evermind.Client) else client.aclose)
+
+
+@contextlib.asynccontextmanager
+async def serving(
+    handle: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]],
+) -> AsyncIterator[str]:
+    """Yield the address of a TCP server."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        ends = asyncio.CancelledError, asyncio.IncompleteReadError, ConnectionError
+        with contextlib.closing(writer), contextlib.suppress(*ends):
+            await handle(reader, writer)
+
+    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
 def run_python(cluster: DevCluster, *arguments: str) -> str:

@@ -3,7 +3,6 @@ import os
 import shutil
 import socket
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -15,12 +14,6 @@ from evermind._runtime.parser import ResponseParser
 from evermind.testing import DevCluster
 
 from .support import run_code
-
-
-@pytest.fixture(scope="module")
-def secure() -> Iterator[DevCluster]:
-    with DevCluster(tls=True) as cluster:
-        yield cluster
 
 
 def test_tls_with_the_ca_from_the_environment(secure: DevCluster) -> None:

@@ -24,7 +24,6 @@ class SocketConnection(Connection):
     """The task whose caller waits for the socket. The descriptor must stay open meanwhile."""
     _socket: _socket.socket
     _tls: ssl.SSLObject | None = None
-    _request = b""
     _unsent = b""
 
     def __init__(
@@ -38,8 +37,8 @@ class SocketConnection(Connection):
 
     @property
     def is_busy(self) -> bool:
-        """True while a request is in progress."""
-        return self._done is not None
+        """True while a request or a handshake is in progress."""
+        return self._done is not None or self._on_open is not None
 
     @property
     def is_writing(self) -> bool:
@@ -48,6 +47,8 @@ class SocketConnection(Connection):
 
     def is_stale(self) -> bool:
         try:
+            # TLS session tickets follow the handshake. Any other data closes the connection.
+            self._read()
             self._socket.recv(1)
         except OSError as error:
             raise_if_alarm(error)
@@ -111,7 +112,7 @@ class SocketConnection(Connection):
         with contextlib.suppress(ssl.SSLWantReadError):
             if self._tls:
                 self._tls.do_handshake()
-            self.is_established = True
+            self._establish()
         self._flush()
 
     def _flush(self) -> None:

@@ -177,7 +177,8 @@ class ThreadRuntime(Runtime):
             self._turnstile.leave(latch)
 
     def _watch(self, connection: SocketConnection) -> None:
-        if self._caller and self.is_direct:
+        # A handshake may outlast its call, so it belongs to the background thread.
+        if self._caller and self.is_direct and connection.is_established:
             self._lent[self._caller] = connection
             connection.borrower = self._caller
             self.is_direct = False
@@ -185,6 +186,7 @@ class ThreadRuntime(Runtime):
         else:
             connection.borrower = None
             self._watched.add(connection)
+            self._wake()
 
     def _hand_over(self, task: Task[Any]) -> None:
         self.post(partial(self._take_back, task))

@@ -69,8 +69,8 @@ class Exchange:
         self._connection.send(request, self._receive)
 
     def may_arrive(self) -> bool:
-        """Return `False` if the request has ended before its connection was open."""
-        return self._connection.is_established or not self._connection.is_closed
+        """Return `False` if the request has ended, and its connection is not open yet."""
+        return self._connection.is_established or self.wanted > 0
 
     def lag(self) -> float:
         """Return the part of the request's age that the client has caused, and not the node."""
@@ -92,9 +92,9 @@ class Exchange:
         return time + fraction * ceiling
 
     def _drop_one(self) -> None:
-        # A cancelled operation stays in the batch. The last cancellation closes the connection.
+        # A cancelled operation stays in the batch. The last cancellation ends the request.
         if self.wanted == 1:
-            self._connection.close()
+            self._lane.pool.cancel(self._connection)
             self._finish()
         elif self.wanted:
             self.wanted -= 1

@@ -1,5 +1,7 @@
 """The idle connections of one lane."""
 
+from functools import partial
+
 from evermind._http.cluster import Cluster
 from evermind._http.node import Node
 from evermind._runtime.connection import Connection, Target
@@ -11,10 +13,14 @@ _IDLE_MAX = 30.0
 _REPEAT_IDLE_MAX = 1.0
 # A connection that was used this recently is not worth a system call to check it.
 _TRUSTED_FOR = 0.05
+# The time for which a handshake continues after its call has ended.
+_HANDSHAKE_MAX = 5.0
 
 
 class Pool:
     """Keeps up to `size` connections, and reuses the newest."""
+
+    _spare: Connection | None = None
 
     def __init__(self, cluster: Cluster, node: Node, size: int) -> None:
         self._cluster = cluster
@@ -45,7 +51,29 @@ class Pool:
         else:
             self._idle.append((connection, now()))
 
+    def cancel(self, connection: Connection) -> None:
+        """End the request of a connection.
+
+        One handshake at a time continues. Otherwise, no call would succeed while all calls are
+        cancelled sooner than a connection opens.
+        """
+        if not _is_opening(connection) or (self._spare and _is_opening(self._spare)):
+            connection.close()
+            return
+        self._cluster.runtime.timers.call_at(now() + _HANDSHAKE_MAX, partial(_give_up, connection))
+        connection.withdraw(self.put)
+        self._spare = connection
+
     def clear(self) -> None:
         """Close the idle connections."""
         while self._idle:
             self._idle.pop()[0].close()
+
+
+def _is_opening(connection: Connection) -> bool:
+    return not (connection.is_established or connection.is_closed)
+
+
+def _give_up(connection: Connection) -> None:
+    if _is_opening(connection):
+        connection.close()

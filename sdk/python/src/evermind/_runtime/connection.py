@@ -29,7 +29,10 @@ class Connection(ABC):
 
     is_established = False
     is_closed = False
+    _request = b""
+    """The request, until the connection is open."""
     _done: Done | None = None
+    _on_open: Callable[["Connection"], None] | None = None
 
     def __init__(self, target: Target, registry: set["Connection"]) -> None:
         self.target = target
@@ -58,13 +61,23 @@ class Connection(ABC):
             raise_if_alarm(error)
             self._fail(error)
 
+    def withdraw(self, on_open: Callable[["Connection"], None]) -> None:
+        """Drop the request of a connection that is not open yet, but continue its handshake."""
+        self._request, self._done, self._on_open = b"", None, on_open
+
     def close(self) -> None:
         """Close the connection, without reporting to its request."""
-        self._done = None
+        self._done = self._on_open = None
         if not self.is_closed:
             self.is_closed = True
             self._registry.discard(self)
             self._abort()
+
+    def _establish(self) -> None:
+        self.is_established = True
+        on_open, self._on_open = self._on_open, None
+        if on_open:
+            on_open(self)
 
     def _receive(self, data: bytes) -> None:
         done = self._done

@@ -2,15 +2,22 @@
 
 import asyncio
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import cast
+from typing import Any, cast
 
 from evermind._runtime import forks
 from evermind._runtime.connection import Connection, Target
 
 # A plain `asyncio.Protocol` allocates 256 KiB for each read.
 _READ_MAX = 16_384
+
+
+def start_task(coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    """Start a task of the client. A program that abandons its loop gets no message about it."""
+    task = asyncio.create_task(coroutine, name="evermind")
+    task._log_destroy_pending = False  # type: ignore[attr-defined]
+    return task
 
 
 class LoopConnection(Connection, asyncio.BufferedProtocol):
@@ -36,8 +43,8 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
         if self.is_closed:
             self._transport.abort()
         else:
-            self.is_established = True
-            self._transport.write(self._first_request)
+            self._transport.write(self._request)
+            self._establish()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._buffer
@@ -53,8 +60,8 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
 
     def _write(self, data: bytes) -> None:
         if not self._transport:
-            self._first_request = data
-            self._opening = asyncio.create_task(self._open(), name="evermind")
+            self._request = data
+            self._opening = start_task(self._open())
             self._opening.add_done_callback(self._opened)
             self._openings.add(self._opening)
         elif self._transport.is_closing():

@@ -14,7 +14,7 @@ from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Steps, Task
 from evermind._telemetry import guarded
 from evermind._time import now
-from evermind.aio._connection import LoopConnection
+from evermind.aio._connection import LoopConnection, start_task
 
 T = TypeVar("T")
 
@@ -40,9 +40,7 @@ class LoopRuntime(Runtime):
         self._openings: set[asyncio.Task[None]] = set()
         self._ended = asyncio.Event()
         # An eager task starts at once, and needs the fields above.
-        self._supervisor = self.loop.create_task(self._supervise(), name="evermind")
-        # A program that abandons its loop gets no message about a task that it did not start.
-        self._supervisor._log_destroy_pending = False  # type: ignore[attr-defined]
+        self._supervisor = start_task(self._supervise())
 
     async def call(self, steps: Steps[T], traceparent: str | None = None) -> T:
         """Run a coroutine of the core. Cancelling the caller cancels it."""
