@@ -1,6 +1,7 @@
 import asyncio
 import gc
 import sys
+import weakref
 
 import pytest
 
@@ -153,6 +154,17 @@ def test_a_forgotten_client_stops_unless_it_holds_a_lock(
         gc.collect()
         assert not (await asyncio.wait(asyncio.all_tasks() - before, timeout=PATIENCE))[1]
         assert held.remaining()
+
+    asyncio.run(main())
+
+
+def test_a_loop_keeps_a_core_without_connections(client: aio.Client) -> None:
+    async def main() -> None:
+        core = weakref.ref(client._engine.started()[1])
+        client._engine.started()[0].run(bool)
+        await asyncio.sleep(0)
+        gc.collect()
+        assert core()
 
     asyncio.run(main())
 

@@ -174,6 +174,28 @@ def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> 
     run_code(evermind_cluster, code, "-Wignore::ResourceWarning")
 
 
+def test_abandoned_event_loops_are_collected(evermind_cluster: DevCluster) -> None:
+    code = """
+        import asyncio, gc, os, evermind.aio
+        client = evermind.aio.Client(prefix="loops/")
+
+        @client.lock("k")
+        async def work():
+            pass
+
+        before = os.listdir("/dev/fd")
+        for is_closed in (False, True, False):
+            loop = asyncio.new_event_loop()
+            loop.run_until_complete(work())
+            if is_closed:
+                loop.close()
+        del loop
+        gc.collect()
+        assert os.listdir("/dev/fd") == before
+    """
+    run_code(evermind_cluster, code, "-Wignore::ResourceWarning")
+
+
 def test_a_first_call_during_the_exit_fails(evermind_cluster: DevCluster) -> None:
     code = """
         import evermind

@@ -52,8 +52,10 @@ class Core:
         self.after_blocks: list[Callable[[], object]] = []
         """Called during closing, unless a block may still use its lock."""
         self.pending_releases = 0
-        self.finalizer = weakref.finalize(client, runtime.post, self._close_when_idle)
-        self.finalizer.atexit = False
+        # A strong reference would keep an abandoned event loop alive for as long as the client.
+        self._finalizer = weakref.finalize(client, Core._orphaned, weakref.ref(self))
+        self._finalizer.atexit = False
+        weakref.finalize(self, self._finalizer.detach)
         runtime.on_stop = self._stopped
 
     @property
@@ -102,6 +104,11 @@ class Core:
         await _wait_while(lambda: len(self.runtime.tasks) > 1, end)
         self.runtime.stop()
 
+    @staticmethod
+    def _orphaned(reference: "weakref.ref[Core]") -> None:
+        if core := reference():
+            core.runtime.post(core._close_when_idle)
+
     def _close_when_idle(self) -> None:
         if self.kept or self.blocks or self.runtime.tasks:
             self.runtime.timers.call_at(now() + _IDLE_STEP, self._close_when_idle)
@@ -110,7 +117,7 @@ class Core:
 
     def _stopped(self, cause: EvermindError) -> None:
         self._abort_all(cause)
-        if self.finalizer.detach() and self.runtime.failure:
+        if self._finalizer.detach() and self.runtime.failure:
             self.reporter.log(logging.ERROR, "%s", cause)
 
     def _abort_all(self, cause: EvermindError) -> None:

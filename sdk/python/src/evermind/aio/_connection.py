@@ -1,6 +1,7 @@
 """A connection on an event loop."""
 
 import asyncio
+import contextlib
 import socket
 from collections.abc import Callable, Coroutine
 from functools import partial
@@ -70,10 +71,12 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
             self._transport.write(data)
 
     def _abort(self) -> None:
-        if self._transport:
-            self._transport.abort()
-        elif self._opening:
-            self._opening.cancel()
+        # The garbage collector ends the requests of a loop that is already closed.
+        with contextlib.suppress(RuntimeError):
+            if self._transport:
+                self._transport.abort()
+            elif self._opening:
+                self._opening.cancel()
 
     async def _open(self) -> None:
         loop, target = asyncio.get_running_loop(), self.target

@@ -13,7 +13,7 @@ from evermind._runtime.connection import Connection, Target
 from evermind._runtime.runtime import Runtime
 from evermind._runtime.task import Steps, Task
 from evermind._telemetry import guarded
-from evermind._time import now
+from evermind._time import DAY, now
 from evermind.aio._connection import LoopConnection, start_task
 
 T = TypeVar("T")
@@ -91,9 +91,11 @@ class LoopRuntime(Runtime):
                 raise
         finally:
             if self.is_stopped:
+                if self._alarm:
+                    self._alarm.cancel()
                 self._ended.set()
                 self._shut_down()
-            elif self.timers.due < self._alarm_at:
+            elif self.timers.due < self._alarm_at or self._alarm_at == math.inf:
                 self._set_alarm()
 
     async def join(self) -> None:
@@ -123,7 +125,8 @@ class LoopRuntime(Runtime):
     def _set_alarm(self) -> None:
         if self._alarm:
             self._alarm.cancel()
-        self._alarm_at = self.timers.due
+        # An idle runtime has an alarm too, through which the loop keeps it alive.
+        self._alarm_at = min(self.timers.due, now() + DAY)
         delay = self._alarm_at - now()
         self._alarm = self.loop.call_later(delay, self.run, self._ring, context=self._context)
 
