@@ -3,6 +3,7 @@ import os
 import shutil
 import socket
 import threading
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import evermind.aio
 from evermind._runtime.parser import ResponseParser
 from evermind.testing import DevCluster
 
-from .support import run_code
+from .support import PATIENCE, call, close, run_code, serving
 
 
 def test_tls_with_the_ca_from_the_environment(secure: DevCluster) -> None:
@@ -103,6 +104,33 @@ def test_every_address_of_a_name_is_used_and_looked_up_again(
     url = secure.endpoints[0].replace("127.0.0.1", "localhost")
     with evermind.Client(url, api_key=secure.api_key, ca_file=secure.ca_file) as client:
         assert client.get("k") is None
+
+
+def test_a_probe_resolves_the_name_of_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("evermind._http.router.jitter", lambda: 0)
+    has_probed, has_moved = asyncio.Event(), asyncio.Event()
+
+    async def node(mark: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while head := await reader.readuntil(b"\r\n\r\n"):
+            if mark:
+                (has_probed if b"/readyz" in head else has_moved).set()
+            writer.write(b"HTTP/1.1 200 OK\r\n%bContent-Length: 2\r\n\r\n{}" % mark)
+
+    async def main() -> None:
+        async with (
+            serving(partial(node, b"")) as follower,
+            serving(partial(node, b"Evermind-Prefer: this-node\r\n")) as leader,
+        ):
+            urls = f"http://{follower},http://{leader.replace('127.0.0.1', 'localhost')}"
+            client = evermind.Client(urls, api_key="k", timeout=PATIENCE)
+            while not (has_probed.is_set() and has_moved.is_set()):
+                await call(client.release, "k", "u")
+            await close(client)
+
+    # Neither a hedge nor a second round may find the leader.
+    monkeypatch.setattr("evermind._core.plain.RELEASE_HEDGE", PATIENCE)
+    monkeypatch.setattr("evermind._http.probe._PROBE_EVERY", PATIENCE)
+    asyncio.run(asyncio.wait_for(main(), PATIENCE))
 
 
 def test_the_ca_file_is_read_again(secure: DevCluster, tmp_path: Path) -> None:

@@ -37,6 +37,7 @@ class Call:
     ) -> None:
         self._cluster = cluster
         self._router = router
+        self._origin = router.nodes[0]
         self._request = request
         self._operation = operation
         self._schedule = Schedule(request, cluster.config.timeout)
@@ -211,7 +212,8 @@ class Call:
             self._router.demote(attempt.node)
         else:
             first = self._router.nodes[0]
-            if first.is_slow or first in attempt.avoid:
+            # A call that has begun before a move to the leader must not undo that move.
+            if first.is_slow or (first in attempt.avoid and first is self._origin):
                 self._router.prefer(attempt.node)
             # Other refusals happen before the cluster records the client id.
             if self._operation and (not error or error.status in (404, 409, 423)):

@@ -4,13 +4,15 @@ import re
 
 from evermind._config import Config
 from evermind._http.backoff import Budget
+from evermind._http.node import Node
+from evermind._runtime.connection import Connection, Target
 from evermind._runtime.parser import Response
 from evermind._runtime.reporter import Reporter
 from evermind._runtime.runtime import Runtime
 from evermind._version import __version__
 
 _IDENTITY = re.compile(rb"(\w{1,64})/(\d{1,20})")
-_USER_AGENT = f"User-Agent: evermind-python/{__version__}\r\n"
+USER_AGENT = f"User-Agent: evermind-python/{__version__}\r\n"
 
 
 class Cluster:
@@ -23,14 +25,26 @@ class Cluster:
         self.budget = Budget()
         self._id = ""
 
+    def connect(self, node: Node) -> Connection:
+        """Create a connection to a node that has an address."""
+        assert node.address
+        tls = self.config.tls
+        context = tls.get() if tls and node.url.scheme == "https" else None
+        return self.runtime.connect(Target(*node.address, context, node.url.hostname or ""))
+
     def headers(self, api_key: str) -> str:
         """Return the header lines of every request."""
-        headers = _USER_AGENT
+        headers = USER_AGENT
         if api_key:
             headers += f"Authorization: Bearer {api_key}\r\n"
         if self._id:
             headers += f"Evermind-Cluster: {self._id}\r\n"
         return headers
+
+    def is_other(self, response: Response) -> bool:
+        """Return `True` if the response names another cluster, which may be a successor."""
+        identity = _IDENTITY.fullmatch(response.headers.get(b"evermind-cluster", b""))
+        return identity is not None and self._id not in ("", identity[1].decode())
 
     def accepts(self, response: Response) -> bool:
         """Adopt the first cluster or a successor. Return `False` to discard the response."""

@@ -9,6 +9,7 @@ from evermind._http.attempt import Attempt
 from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.pool import Pool
+from evermind._http.probe import Probe
 from evermind._runtime.parser import Response
 from evermind._runtime.timers import Timer
 from evermind._time import now
@@ -22,6 +23,7 @@ _REQUEST_MAX = 25.0
 class _Lane(Protocol):
     cluster: Cluster
     pool: Pool
+    probe: Probe
     demote: Callable[[], None]
 
     def submit(self, attempt: Attempt) -> None: ...
@@ -122,8 +124,11 @@ class Exchange:
         self._lane.pool.put(self._connection)
         if isinstance(outcome, Response) and not self._lane.cluster.accepts(outcome):
             outcome = ConnectionError("the response is from another cluster")
-        if self._is_batch and isinstance(outcome, Response) and self._split(attempts, outcome):
-            return
+        if isinstance(outcome, Response):
+            if attempts and attempts[0].request.path.startswith("/lock/"):
+                self._lane.probe.count(outcome)
+            if self._is_batch and self._split(attempts, outcome):
+                return
         is_outdated = self._is_outdated(outcome)
         for attempt in attempts:
             attempt.is_outdated = is_outdated

@@ -11,6 +11,7 @@ from evermind._http.cluster import Cluster
 from evermind._http.exchange import Exchange
 from evermind._http.node import Node
 from evermind._http.pool import Pool
+from evermind._http.probe import Probe
 from evermind._time import now
 
 # The seconds for which a lane sends only single requests after a batch was refused.
@@ -32,10 +33,13 @@ class _Kind(NamedTuple):
 class Lane:
     """Has at most `width` requests in flight to one node, besides those that may wait there."""
 
-    def __init__(self, cluster: Cluster, node: Node, width: int, demote: Callable[[], None]):
+    def __init__(
+        self, cluster: Cluster, node: Node, width: int, demote: Callable[[], None], probe: Probe
+    ) -> None:
         self.cluster = cluster
         self.pool = Pool(cluster, node, width)
         self.demote = demote
+        self.probe = probe
         self._node = node
         self._width = width
         self._in_flight: set[Exchange] = set()

@@ -4,7 +4,7 @@ from functools import partial
 
 from evermind._http.cluster import Cluster
 from evermind._http.node import Node
-from evermind._runtime.connection import Connection, Target
+from evermind._runtime.connection import Connection
 from evermind._time import now
 
 # Less than the idle timeouts of the server (75 s) and of common load balancers (60 s).
@@ -37,12 +37,7 @@ class Pool:
             if age < (_REPEAT_IDLE_MAX if is_repeat else _IDLE_MAX) and not is_stale:
                 return connection
             connection.close()
-        node, tls = self._node, self._cluster.config.tls
-        assert node.address
-        context = tls.get() if tls and node.url.scheme == "https" else None
-        return self._cluster.runtime.connect(
-            Target(*node.address, context, node.url.hostname or "")
-        )
+        return self._cluster.connect(self._node)
 
     def put(self, connection: Connection) -> None:
         """Keep a connection whose request has ended."""

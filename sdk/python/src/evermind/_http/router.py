@@ -9,6 +9,7 @@ from evermind._http.backoff import jitter
 from evermind._http.cluster import Cluster
 from evermind._http.lane import Lane
 from evermind._http.node import Node
+from evermind._http.probe import Probe
 from evermind._http.request import LANE_WIDTHS
 from evermind._runtime.connection import NotSent
 from evermind._runtime.resolver import Address, Resolver
@@ -21,6 +22,7 @@ class Router:
         self.nodes: list[Node] = []
         self._cluster = cluster
         self._lanes: dict[Node, dict[str, Lane]] = {}
+        self.probe = Probe(cluster, lambda: self.nodes[1:], self.prefer)
         urls = list(dict.fromkeys(cluster.config.urls))
         # Clients with the same list must not all use its first node.
         first = int(jitter() * len(urls))
@@ -58,7 +60,7 @@ class Router:
 
     def _add(self, node: Node) -> None:
         self._lanes[node] = {
-            name: Lane(self._cluster, node, width, partial(self.demote, node))
+            name: Lane(self._cluster, node, width, partial(self.demote, node), self.probe)
             for name, width in LANE_WIDTHS.items()
         }
         self.nodes = sorted([*self.nodes, node], key=lambda each: each.is_slow)
@@ -93,3 +95,4 @@ class Router:
             if node.is_removed:
                 for lane in self._lanes.pop(node).values():
                     lane.pool.clear()
+        self.probe.advance()

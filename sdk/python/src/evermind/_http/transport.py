@@ -71,6 +71,7 @@ class Transport:
         if now() - self._moved >= _MOVE_EVERY:
             self._moved = now()
             self._router.demote(self._router.nodes[0])
+            self._router.probe.postpone(self._moved + _MOVE_EVERY)
 
     def begin_close(self) -> None:
         """Fail all current and later calls, except releases."""

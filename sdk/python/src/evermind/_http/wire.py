@@ -2,8 +2,10 @@
 
 from collections.abc import Iterable
 from typing import Any
+from urllib.parse import SplitResult
 
 from evermind._http.attempt import Attempt, parse
+from evermind._http.cluster import USER_AGENT
 from evermind._http.request import BATCH_OPERATIONS
 from evermind._runtime.parser import Response
 
@@ -43,6 +45,11 @@ def encode(attempts: list[Attempt], headers: str) -> bytes:
         headers += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
     head = f"{request.method} {url.path}{path} HTTP/1.1\r\nHost: {url.netloc}\r\n{headers}"
     return f"{head}\r\n{body}".encode()
+
+
+def probe(url: SplitResult) -> bytes:
+    """Return a health check, which has no credentials."""
+    return f"GET {url.path}/readyz HTTP/1.1\r\nHost: {url.netloc}\r\n{USER_AGENT}\r\n".encode()
 
 
 def split_batch(response: Response, count: int) -> list[dict[str, Any]] | None:
