@@ -96,6 +96,7 @@ def settings(command: Command) -> dict[str, Any]:
         "timeout": seconds(command, "timeout"),
         "prefix": command.get("prefix"),
         "check_reentry": command.get("reentryCheck"),
+        "async_release": command.get("asyncRelease"),
         "telemetry": hook if command.get("telemetry") else None,
         "traceparent": lambda: command.get("traceparent"),
     }

@@ -66,6 +66,7 @@ class ClientConfig(Config):
         prefix: str,
         owner: str | None,
         check_reentry: bool,
+        async_release: bool,
         telemetry: Telemetry,
     ) -> None:
         super().__init__(endpoints, ca_file, timeout)
@@ -87,6 +88,7 @@ class ClientConfig(Config):
         self.prefix = prefix
         self.owner = owner if owner is None else label("owner", owner)
         self.check_reentry = check_reentry
+        self.async_release = async_release
         self.telemetry = telemetry
 
     def api_key(self, refresh: bool = False) -> str:

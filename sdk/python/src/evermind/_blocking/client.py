@@ -47,6 +47,8 @@ class Client:
         api_key_file: A file with the API key, which is read again when it changes. Default:
             `EVERMIND_API_KEY_FILE`, unless there is an API key.
         check_reentry: `False` lets an acquire wait for an enclosing block of its own thread.
+        async_release: `True` ends a `with` block as soon as the leader has checked and ordered
+            its release. `False` waits for the commit, as `release` always does.
         telemetry: Gets a `TelemetryEvent` for each acquire, on the calling thread, and for each
             loss, retry and release, on a callback thread. Its errors are logged.
         traceparent: Returns the caller's W3C trace context, which its requests then carry.
@@ -66,6 +68,7 @@ class Client:
         timeout: Duration = 3,
         api_key_file: FilePath = None,
         check_reentry: bool = True,
+        async_release: bool = True,
         telemetry: Callable[[TelemetryEvent], object] | None = None,
         traceparent: Callable[[], str | None] | None = None,
     ) -> None:
@@ -78,6 +81,7 @@ class Client:
             prefix=prefix,
             owner=owner,
             check_reentry=check_reentry,
+            async_release=async_release,
             telemetry=Telemetry(telemetry, traceparent),
         )
         self._engine = Engine(config)

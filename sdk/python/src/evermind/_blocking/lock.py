@@ -68,10 +68,14 @@ class HeldLock(Lease):
         Raises:
             LockLost: The lock was lost before its release.
         """
-        grant, after_ms = self._grant, millis("after", after, 0)
+        self._release(millis("after", after, 0), is_scoped=False)
+
+    def _release(self, after_ms: int, is_scoped: bool) -> None:
+        grant = self._grant
         try:
             grant.is_returned = True
-            self._runtime.call(grant.release(after_ms), grant.core.config.telemetry.traceparent())
+            traceparent = grant.core.config.telemetry.traceparent()
+            self._runtime.call(grant.release(after_ms, is_scoped), traceparent)
         except EvermindError:
             # The client has stopped, or belongs to the parent process.
             if not grant.is_released:
@@ -163,7 +167,7 @@ class Lock:
         held = None
         try:
             held = self._holds.of_block(threading.get_ident(), calling_block())
-            held.release()
+            held._release(0, is_scoped=True)
         except LockLost:
             if kind is None:
                 raise

@@ -5,6 +5,8 @@ the work that belongs to no single caller: timers, renewals, hedges and batches.
 
 - The core runs under one mutex, and never blocks or calls the application.
 - A caller never runs another caller's task, so its `KeyboardInterrupt` affects only its own call.
+- A detached task has no caller. The next caller finishes it while it waits for its own response, or
+  else the background thread at its next timer. Neither is woken for it.
 - A caller that finds the mutex taken leaves its task to the background thread. Waiting for both the
   mutex and the GIL would cost each step of each thread a context switch.
 """
@@ -59,7 +61,8 @@ class ThreadRuntime(Runtime):
         self._sleeps_until = -math.inf
         self._watched: set[SocketConnection] = set()
         self._lent: dict[Task[Any], SocketConnection] = {}
-        self._caller: Task[Any] | None = None
+        self._unread: dict[Task[Any], SocketConnection] = {}
+        """The connections of detached tasks, until the background thread waits for them."""
         self._losses = Callbacks(self.timers, _LOSS_THREADS_MAX)
         self._reports = Callbacks(self.timers, 1, _REPORTS_MAX)
         self._turnstile = Turnstile()
@@ -143,16 +146,18 @@ class ThreadRuntime(Runtime):
             self._holder = ident
             if connection and connection.is_busy:
                 connection.advance()
-            if connection and not connection.is_busy:
+            if connection and (task.is_done or not connection.is_busy):
                 self._take_back(task)
             if not connection or task in self._ready:
                 self.tasks.add(task)
-                self._caller, self.is_direct = task, task not in self._lent
+                self.is_direct = not (task.is_done or task in self._lent)
                 self._step(task)
+            if self._unread and task in self._lent:
+                self._read_detached()
         finally:
             # A signal handler can raise at any call, so `release` must be the first.
             if self._holder == ident:
-                self._holder, self._caller, self.is_direct = None, None, False
+                self._holder, self.is_direct = None, False
             try:  # noqa: SIM105
                 self._mutex.release()
             except RuntimeError:
@@ -161,7 +166,24 @@ class ThreadRuntime(Runtime):
             self._wake()
         return True
 
+    def _read_detached(self) -> None:
+        for task, connection in self._unread.copy().items():
+            try:
+                if connection.is_busy:
+                    connection.advance()
+                if not connection.is_busy:
+                    del self._unread[task]
+                if task in self._ready:
+                    self._step(task)
+            except BaseException:
+                self._unread.pop(task, None)
+                self.post(partial(self._cancel, task))
+                raise
+
     def _wait(self, task: Task[Any]) -> None:
+        # The task may depend on a detached task.
+        if self._unread:
+            self._wake()
         latch = new_latch()
         try:
             self._turnstile.enter(latch)
@@ -178,9 +200,9 @@ class ThreadRuntime(Runtime):
 
     def _watch(self, connection: SocketConnection) -> None:
         # A handshake may outlast its call, so it belongs to the background thread.
-        if self._caller and self.is_direct and connection.is_established:
-            self._lent[self._caller] = connection
-            connection.borrower = self._caller
+        if self.current and self.is_direct and connection.is_established:
+            self._lent[self.current] = connection
+            connection.borrower = self.current
             self.is_direct = False
             self._watched.discard(connection)
         else:
@@ -200,6 +222,8 @@ class ThreadRuntime(Runtime):
             connection.give_back()
             if connection.is_busy:
                 self._watched.add(connection)
+                if task in self._detached:
+                    self._unread[task] = connection
         self._lent.pop(task, None)
 
     def _wake(self, force: bool = False) -> None:
@@ -230,6 +254,9 @@ class ThreadRuntime(Runtime):
         self._is_working = True
         with self._mutex:
             self._run_inbox()
+            # Their responses may have arrived long ago, and must precede their timers.
+            ready += self._unread.values()
+            self._unread.clear()
             for connection in ready:
                 if connection.is_busy and not connection.borrower:
                     connection.advance()

@@ -5,9 +5,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from evermind._core.accepted import Acceptance
 from evermind._core.core import Core
 from evermind._core.release import Release, Session
-from evermind._errors import EvermindError, LockLost, LockNotAcquired, is_unsure, not_understood
+from evermind._errors import (
+    EvermindError,
+    LockLost,
+    LockNotAcquired,
+    Unavailable,
+    is_unsure,
+    not_understood,
+)
 from evermind._http.attempt import Attempt, numbers
 from evermind._http.request import Request
 from evermind._options import Terms
@@ -105,7 +113,7 @@ class Acquire:
             # call. It does so if the connection closes.
             request.alone = True
         try:
-            return Granted(await self._call(request))
+            return Granted(await self._call_after_releases(request))
         except EvermindError as error:
             # A refusal such as a 401 says nothing about an earlier attempt.
             is_decided = error.status in (404, 409, 423) or not request.is_uncertain
@@ -122,9 +130,38 @@ class Acquire:
             self._is_reported = True
             guarded(hook, TelemetryEvent("acquire", self.terms.names[0], error, now() - self.start))
 
-    async def _call(self, request: Request) -> Attempt:
+    async def _call_after_releases(self, request: Request) -> Attempt:
+        """Try once more if the acquire may have overtaken an accepted release of this client."""
+        pending: list[Acceptance] = []
+        for key in self.terms.keys:
+            pending += self.core.accepted.get(key, ())
+        try:
+            return await self._call(request, self.wait)
+        except EvermindError as error:
+            if error.code not in ("lock_held", "would_deadlock"):
+                raise
+            for acceptance in pending:
+                await self._await_outcome(acceptance)
+            if all(acceptance.is_ordered for acceptance in pending):
+                raise
+        request.client = request.trouble = None
+        return await self._call(request, max(0, self.start + self.wait - now()))
+
+    async def _await_outcome(self, acceptance: Acceptance) -> None:
+        limit = self.start + self.wait + self.core.config.timeout
+        try:
+            acceptance.waiters.add(self._waiter)
+            while acceptance.is_pending:
+                if now() >= limit:
+                    message = f"the previous release of {self.terms.names[0]!r} is not confirmed"
+                    raise Unavailable(message, "unreachable")
+                await self.core.transport.pause(limit - now(), self._waiter)
+        finally:
+            acceptance.waiters.discard(self._waiter)
+
+    async def _call(self, request: Request, wait: float) -> Attempt:
         core, end, interval = self.core, self.start + self.wait, _POLL_FIRST
-        limit, wait = end + core.config.timeout, self.wait
+        limit = end + core.config.timeout
         # The users of the slots may be waiting for this caller, so it must not depend on them.
         while wait and not core.slots.take(self._waiter):
             request.timeout = limit - now()

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
 from evermind._config import ClientConfig, default_owner
+from evermind._core.accepted import Accepted
 from evermind._core.slots import WaitSlots
 from evermind._errors import ClientClosed, EvermindError, closed
 from evermind._http.backoff import jitter
@@ -52,6 +53,7 @@ class Core:
         self.after_blocks: list[Callable[[], object]] = []
         """Called during closing, unless a block may still use its lock."""
         self.pending_releases = 0
+        self.accepted: Accepted = {}
         # A strong reference would keep an abandoned event loop alive for as long as the client.
         self._finalizer = weakref.finalize(client, Core._orphaned, weakref.ref(self))
         self._finalizer.atexit = False

@@ -123,15 +123,19 @@ class Grant(ABC):
         if release := self._begin_release(after_ms):
             release.detach()
 
-    async def release(self, after_ms: int) -> None:
-        """Release within `timeout`, or else in the background. `error` then has any loss."""
+    async def release(self, after_ms: int, is_scoped: bool) -> None:
+        """Release within `timeout`, or else in the background. `error` then has any loss.
+
+        The end of a block (`is_scoped`) waits only until the leader has accepted the release.
+        """
         if self.is_released:
             return
         # After a pause of the process, this may run before the timer.
         if self.is_held and now() >= self.deadline():
             self.review()
         if release := self._begin_release(after_ms):
-            error = await release.send()
+            is_async = is_scoped and self.core.config.async_release and not self.error
+            error = await release.send(self.keys if is_async else ())
             if isinstance(error, GRANT_ENDED):
                 self.lose(error)
         self.signals.clear()

@@ -1,13 +1,16 @@
 """Releases, which are repeated until they are confirmed (docs/reference/clients.md, rule 6)."""
 
 import logging
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Protocol
 
+from evermind._core.accepted import Acceptance
 from evermind._core.core import Core
 from evermind._errors import GRANT_ENDED, EvermindError, is_unsure
 from evermind._http.operations import ClientId
 from evermind._http.request import Request
-from evermind._runtime.task import Cancelled, Waiter
+from evermind._runtime.task import Cancelled, Task, Waiter
 from evermind._time import now
 
 # Reaches five nodes within 2 s.
@@ -16,6 +19,8 @@ _PENDING_MAX = 50_000
 # The longest call in the background, and the pause before the next.
 _ROUND_MAX = 10.0
 _ROUND_PAUSE = 0.5
+# A call that overruns its time limit by this much was frozen, with its process.
+_FROZEN_AFTER = 0.1
 
 
 class Session(Protocol):
@@ -36,6 +41,7 @@ class Release:
     _is_handled = False
     """True once it has ended, or continues in the background."""
     _has_warned = False
+    _acceptance: Acceptance | None = None
 
     def __init__(
         self,
@@ -51,15 +57,24 @@ class Release:
         self._until = until
         self._client = client
 
-    async def send(self) -> EvermindError | None:
-        """Try for `timeout`, and then continue in the background. Return the error, if any."""
-        error = await self._call(self._core.config.timeout)
+    async def send(self, async_keys: tuple[str, ...] = ()) -> EvermindError | None:
+        """Try for `timeout`, and then continue in the background. Return the caller's error.
+
+        With `async_keys`, the keys of the grant, the caller returns at the leader's acceptance.
+        """
+        task, timeout, start = self._core.runtime.current, self._core.config.timeout, now()
+        on_accept = partial(self._accept, task, async_keys) if task and async_keys else None
+        error = await self._call(timeout, on_accept)
         if error and _is_unconfirmed(error):
-            self._warn(error)
+            # A platform may freeze the process as soon as the caller has returned.
+            if not self._acceptance or now() < start + timeout + _FROZEN_AFTER:
+                self._warn(error)
             self.detach()
         else:
+            if error and self._acceptance:
+                self._warn(error, "was refused after its block had ended")
             self._finish(error)
-        return error
+        return None if self._acceptance else error
 
     def detach(self) -> None:
         """Continue in the background, unless the release has ended."""
@@ -75,6 +90,11 @@ class Release:
         core.runtime.spawn(self._repeat())
         core.pending_releases += 1
         self._is_handled = True
+
+    def _accept(self, task: Task[None], keys: tuple[str, ...]) -> None:
+        self._acceptance = Acceptance(self._core.accepted, keys)
+        self._acceptance.begin()
+        self._core.runtime.detach(task, self.detach)
 
     def _left(self) -> float:
         return self._until - now() if isinstance(self._until, float) else self._until.remaining()
@@ -98,18 +118,25 @@ class Release:
         self._core.pending_releases -= 1
         self._finish(error)
 
-    async def _call(self, timeout: float) -> EvermindError | None:
+    async def _call(
+        self, timeout: float, on_accept: Callable[[], object] | None = None
+    ) -> EvermindError | None:
         path = "/lock/release" if self._key else "/v1/sessions/close"
         request = Request(
             path, self._body, hedge=RELEASE_HEDGE, timeout=timeout, client=self._client
         )
+        request.on_accept = on_accept
         try:
-            await self._core.transport.call(request)
+            attempt = await self._core.transport.call(request)
         except EvermindError as error:
             return error
+        if self._acceptance:
+            self._acceptance.is_ordered = attempt.is_accepted
         return None
 
     def _finish(self, error: EvermindError | None) -> None:
+        if self._acceptance:
+            self._acceptance.end()
         self._is_handled = True
         if isinstance(error, GRANT_ENDED):
             error = None
@@ -118,12 +145,12 @@ class Release:
         if self._key:
             self._core.reporter.emit("release", self._key, error)
 
-    def _warn(self, error: EvermindError) -> None:
+    def _warn(self, error: EvermindError, problem: str = "is not confirmed") -> None:
         if not self._has_warned:
             self._has_warned = True
             name = repr(self._key) if self._key else "a session"
-            message = "the release of %s is not confirmed: %s"
-            self._core.reporter.log(logging.WARNING, message, name, error)
+            message = "the release of %s %s: %s"
+            self._core.reporter.log(logging.WARNING, message, name, problem, error)
 
 
 def _is_unconfirmed(error: EvermindError) -> bool:

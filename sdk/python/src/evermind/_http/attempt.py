@@ -61,6 +61,8 @@ class Attempt:
     may_wait = False
     """True if the body has a window."""
     is_repeat = False
+    is_accepted = False
+    """True once the leader has ordered the release. Its outcome follows."""
     needs_token = False
     avoid: frozenset[Node] = frozenset()
     """The nodes that the call has tried."""
@@ -95,6 +97,16 @@ class Attempt:
                 self.cancel()
                 self.cancel = None
             self.request.may_have_arrived |= bool(self.exchange and self.exchange.may_arrive())
+
+    def prefers_async(self) -> bool:
+        """Return `True` if the attempt asks the leader for an acceptance."""
+        return self.request.on_accept is not None and not self.is_repeat
+
+    def accept(self) -> None:
+        """Take an acceptance, which another member of the batch may have asked for."""
+        if self.is_open and self.request.on_accept and not self.is_repeat:
+            self.is_accepted = True
+            self.request.on_accept()
 
     def receive(self, outcome: Response | Exception) -> None:
         """Take a whole response, or the reason why there is none."""

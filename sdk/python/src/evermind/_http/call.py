@@ -64,6 +64,9 @@ class Call:
                     raise self._gone or request.trouble or self._newest.overdue()
                 if time < due:
                     await self._waiter.until(min(due, end))
+                elif self._newest.is_accepted and await self._catch_up():
+                    # No caller has awaited the body, so the loop may not have run since the head.
+                    continue
                 elif self._newest.is_open:
                     self._hedge(self._newest)
                 else:

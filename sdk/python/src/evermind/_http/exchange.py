@@ -35,6 +35,7 @@ class Exchange:
     """A single request or a batch. Each of its attempts gets an outcome of its own."""
 
     _is_marked = False
+    _is_accepted = False
     _timer: Timer | None = None
     """`None` if a signal handler has raised in `__init__`. The timer may fire nevertheless."""
     _failure: tuple[float, float] | None = None
@@ -67,8 +68,11 @@ class Exchange:
             attempt.exchange = self
         if self._is_repeat:
             cluster.reporter.emit("retry")
-        request = wire.encode(self._attempts, cluster.headers(self._api_key))
-        self._connection.send(request, self._receive)
+        headers, on_head = cluster.headers(self._api_key), None
+        # Releases have their own lane, so their batches contain nothing else.
+        if any(map(Attempt.prefers_async, self._attempts)):
+            headers, on_head = headers + wire.PREFER_ASYNC, self._receive_head
+        self._connection.send(wire.encode(self._attempts, headers), self._receive, on_head)
 
     def may_arrive(self) -> bool:
         """Return `False` if the request has ended, and its connection is not open yet."""
@@ -119,11 +123,19 @@ class Exchange:
             self._timer.cancel()
         return attempts
 
+    def _receive_head(self, head: Response) -> None:
+        if wire.is_acceptance(head) and self._lane.cluster.accepts(head):
+            self._is_accepted = True
+            for attempt in self._attempts:
+                attempt.accept()
+
     def _receive(self, outcome: Response | Exception) -> None:
         attempts = self._finish()
         self._lane.pool.put(self._connection)
         if isinstance(outcome, Response) and not self._lane.cluster.accepts(outcome):
             outcome = ConnectionError("the response is from another cluster")
+        if self._is_accepted and isinstance(outcome, Response):
+            outcome = wire.after_acceptance(outcome)
         if isinstance(outcome, Response):
             if attempts and attempts[0].request.path.startswith("/lock/"):
                 self._lane.probe.count(outcome)
@@ -159,7 +171,7 @@ class Exchange:
     def _repeat_alone(self, attempt: Attempt) -> None:
         if attempt.is_open:
             attempt.is_single = attempt.is_repeat = attempt.request.may_have_arrived = True
-            attempt.needs_token = False
+            attempt.needs_token = attempt.is_accepted = False
             attempt.exchange = None
             self._lane.submit(attempt)
 

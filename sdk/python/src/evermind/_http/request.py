@@ -56,6 +56,8 @@ class Request:
     """The client id to use. The call stores the id that it has used."""
     on_late: Callable[[], object] | None = None
     """Called if an attempt succeeds in its batch after it was given up."""
+    on_accept: Callable[[], object] | None = None
+    """For a release: called if the leader accepts the first attempt before its commit."""
     trouble: EvermindError | None = None
     """The call stores its last failure here."""
     may_have_arrived: bool = False

@@ -37,7 +37,8 @@ class Transport:
         """Return the attempt that has succeeded, or raise within the request's time limit."""
         if self.is_closing and request.lane != "release":
             raise closed()
-        request.traceparent = self._cluster.runtime.traceparent
+        if task := self._cluster.runtime.current:
+            request.traceparent = task.traceparent
         operation = None
         if request.path in _NUMBERED:
             width = 2 if request.window > request.window_max else 1

@@ -15,6 +15,8 @@ _BYTES_MAX = 65_536
 # The bytes that an operation needs besides its body and its number.
 _FRAMING = 100
 
+PREFER_ASYNC = "Prefer: respond-async\r\n"
+
 
 def fill_batch(queue: Iterable[Attempt]) -> list[Attempt]:
     """Return as many of the first attempts as fit into a batch, and at least one."""
@@ -50,6 +52,20 @@ def encode(attempts: list[Attempt], headers: str) -> bytes:
 def probe(url: SplitResult) -> bytes:
     """Return a health check, which has no credentials."""
     return f"GET {url.path}/readyz HTTP/1.1\r\nHost: {url.netloc}\r\n{USER_AGENT}\r\n".encode()
+
+
+def is_acceptance(head: Response) -> bool:
+    """Return `True` if the leader has ordered the releases, and their outcome is in the body."""
+    return head.status == 202 and head.headers.get(b"preference-applied") == b"respond-async"
+
+
+def after_acceptance(response: Response) -> Response | Exception:
+    """Return the response that the leader would have sent without `Prefer`."""
+    body = parse(response.body)
+    if not isinstance(body, (dict, list)):
+        return ConnectionError("the response is incomplete")
+    status = body.get("status") if isinstance(body, dict) and "code" in body else 200
+    return Response(status if type(status) is int else 504, response.headers, response.body)
 
 
 def split_batch(response: Response, count: int) -> list[dict[str, Any]] | None:

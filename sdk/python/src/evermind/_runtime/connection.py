@@ -9,6 +9,7 @@ from evermind._errors import raise_if_alarm
 from evermind._runtime.parser import Response, ResponseParser
 
 Done: TypeAlias = Callable[[Response | Exception], None]
+OnHead: TypeAlias = Callable[[Response], None]
 
 
 class Target(NamedTuple):
@@ -32,6 +33,7 @@ class Connection(ABC):
     _request = b""
     """The request, until the connection is open."""
     _done: Done | None = None
+    _on_head: OnHead | None = None
     _on_open: Callable[["Connection"], None] | None = None
 
     def __init__(self, target: Target, registry: set["Connection"]) -> None:
@@ -52,9 +54,12 @@ class Connection(ABC):
         """Return `True` if the peer has closed the idle connection."""
         return self.is_closed
 
-    def send(self, request: bytes, done: Done) -> None:
-        """Send a request. `done` gets its outcome, unless the connection is closed first."""
-        self._done = done
+    def send(self, request: bytes, done: Done, on_head: OnHead | None = None) -> None:
+        """Send a request. `done` gets its outcome, unless the connection is closed first.
+
+        Before that, `on_head` gets the status and the headers.
+        """
+        self._done, self._on_head = done, on_head
         try:
             self._write(request)
         except OSError as error:
@@ -67,7 +72,7 @@ class Connection(ABC):
 
     def close(self) -> None:
         """Close the connection, without reporting to its request."""
-        self._done = self._on_open = None
+        self._done = self._on_head = self._on_open = None
         if not self.is_closed:
             self.is_closed = True
             self._registry.discard(self)
@@ -89,6 +94,9 @@ class Connection(ABC):
         except ConnectionError as error:
             self._fail(error)
             return
+        if self._on_head and (head := response or self._parser.head()):
+            on_head, self._on_head = self._on_head, None
+            on_head(head)
         if response:
             self._done = None
             if not self._parser.keeps_alive:

@@ -11,7 +11,7 @@ _MALFORMED = "the response is incomplete, or not HTTP/1.1"
 
 
 class Response(NamedTuple):
-    """A complete response. Header names are in lower case."""
+    """A response. Header names are in lower case."""
 
     status: int
     headers: dict[bytes, bytes]
@@ -48,6 +48,10 @@ class ResponseParser:
         if response:
             self._size = 0
         return response
+
+    def head(self) -> Response | None:
+        """Return the incomplete response, without a body, once it has all its headers."""
+        return Response(self._status, self._headers, b"") if self._status >= 200 else None
 
     def on_message_begin(self) -> None:
         self.keeps_alive = False

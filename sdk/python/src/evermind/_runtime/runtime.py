@@ -20,8 +20,8 @@ class Runtime(ABC):
     """The unexpected exception that has stopped the runtime."""
     is_direct = False
     """True while a caller runs its own task, whose request need not wait for a batch."""
-    traceparent: str | None = None
-    """The trace context of the running task."""
+    current: Task[Any] | None = None
+    """The running task."""
     catch_up = 0.0
     """The seconds that a time limit waits for unread responses, if the timers have been late."""
     _is_in_turn = False
@@ -32,6 +32,7 @@ class Runtime(ABC):
         self.connections: set[Connection] = set()
         self.tasks: set[Task[Any]] = set()
         self.on_stop: Callable[[EvermindError], object] = lambda _: None
+        self._detached: dict[Task[Any], Callable[[], object]] = {}
         self._random: list[str] = []
         self._ready: dict[Task[Any], None] = {}
         self._soon: dict[Callable[[], object], None] = {}
@@ -53,6 +54,15 @@ class Runtime(ABC):
         task = Task(steps)
         task.on_done = lambda: self.is_stopped or task.outcome()
         self._start(task)
+
+    def detach(self, task: Task[None], on_cancel: Callable[[], object]) -> None:
+        """Let the caller of a suspended task return, and continue the task in the background.
+
+        Any caller may run it from now on. `on_cancel` takes over if that caller is interrupted.
+        """
+        task.result = None
+        self._detached[task] = on_cancel
+        task.finish()
 
     def call_soon(self, function: Callable[[], object]) -> None:
         """Call `function` once, after the tasks that are ready."""
@@ -88,7 +98,10 @@ class Runtime(ABC):
         self._ready[task] = None
 
     def _cancel(self, task: Task[Any]) -> None:
+        on_cancel = self._detached.get(task)
         self._step(task, Cancelled())
+        if on_cancel:
+            on_cancel()
 
     def _turn(self) -> None:
         """Run everything that is due."""
@@ -105,11 +118,11 @@ class Runtime(ABC):
 
     def _step(self, task: Task[Any], error: BaseException | None = None) -> None:
         self._ready.pop(task, None)
-        if task.is_done:
+        if task.is_done and task not in self._detached:
             return
         if task.timer:
             task.timer.cancel()
-        self.traceparent = task.traceparent
+        self.current = task
         try:
             waiter, time = task.steps.throw(error) if error else task.steps.send(None)
         except StopIteration as stop:
@@ -117,16 +130,20 @@ class Runtime(ABC):
         except BaseException as failure:
             # A signal handler may have raised just after the coroutine was suspended.
             task.steps.close()
-            task.error = self.refusal() if isinstance(failure, Cancelled) else failure
+            if not task.is_done:
+                task.error = self.refusal() if isinstance(failure, Cancelled) else failure
+            elif not error:
+                # A detached task has no caller, so this belongs to the thread that runs it.
+                raise
         else:
             waiter.resume = partial(self._ready.setdefault, task)
             task.timer = self.timers.call_at(time, waiter.resume)
             return
+        finally:
+            self.current = None
         self.tasks.discard(task)
-        task.is_done = True
-        on_done, task.on_done = task.on_done, None
-        if on_done:
-            on_done()
+        self._detached.pop(task, None)
+        task.finish()
 
     def _shut_down(self) -> None:
         """Report all locks as lost, fail all calls, and close the connections."""

@@ -20,12 +20,20 @@ class Task(Generic[T]):
     result: T
     error: BaseException | None = None
     is_done = False
+    """True once the caller has an outcome. A detached task continues after that."""
     on_done: Callable[[], object] | None = None
     timer: Timer | None = None
 
     def __init__(self, steps: Steps[T], traceparent: str | None = None) -> None:
         self.steps = steps
         self.traceparent = traceparent
+
+    def finish(self) -> None:
+        """Let the caller continue."""
+        self.is_done = True
+        on_done, self.on_done = self.on_done, None
+        if on_done:
+            on_done()
 
     def outcome(self) -> T:
         """Return the result, or raise the error."""

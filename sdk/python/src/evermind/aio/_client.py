@@ -45,6 +45,7 @@ class Client:
         timeout: Duration = 3,
         api_key_file: FilePath = None,
         check_reentry: bool = True,
+        async_release: bool = True,
         telemetry: Callable[[TelemetryEvent], object] | None = None,
         traceparent: Callable[[], str | None] | None = None,
     ) -> None:
@@ -57,6 +58,7 @@ class Client:
             prefix=prefix,
             owner=owner,
             check_reentry=check_reentry,
+            async_release=async_release,
             telemetry=Telemetry(telemetry, traceparent),
         )
         self._engine = Engine(config)

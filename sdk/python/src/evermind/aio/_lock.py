@@ -70,13 +70,16 @@ class HeldLock(Lease):
         Raises:
             LockLost: The lock was lost before its release.
         """
-        grant, after_ms = self._grant, millis("after", after, 0)
+        await self._release(millis("after", after, 0), is_scoped=False)
+
+    async def _release(self, after_ms: int, is_scoped: bool) -> None:
+        grant = self._grant
         grant.is_returned = True
         if not self._has_cancelled:
             self._block = None
         try:
             traceparent = grant.core.config.telemetry.traceparent()
-            await self._runtime.call(grant.release(after_ms), traceparent)
+            await self._runtime.call(grant.release(after_ms, is_scoped), traceparent)
         except BaseException as error:
             self._runtime.post(functools.partial(grant.discard, after_ms))
             if not isinstance(error, EvermindError):
@@ -178,7 +181,7 @@ class Lock:
         self._holds.forget(held)
         was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
         try:
-            await held.release()
+            await held._release(0, is_scoped=True)
         except LockLost:
             if kind is None or was_cancelled_by_loss:
                 raise

@@ -54,7 +54,7 @@ class LoopRuntime(Runtime):
         caller, previous = asyncio.current_task(), self._last_caller
         self._last_caller = caller
         self._start(task)
-        if caller is previous and len(self.tasks) == 1:
+        if caller is previous and len(self.tasks) - len(self._detached) == 1:
             self.run(partial(self._step_directly, task))
         elif not self._is_scheduled:
             # The calls of one iteration of the loop share a turn, and thereby a batch.

@@ -103,8 +103,9 @@ def skip_if_locked(
                         raise
                     finally:
                         # Leaving the block reports a loss, unless the task has raised.
-                        with contextlib.suppress(evermind.LockLost):
-                            held.release(after=max(0, until - now()))
+                        if (left := until - now()) > 0:
+                            with contextlib.suppress(evermind.LockLost):
+                                held.release(after=left)
 
             return run
 
@@ -124,8 +125,9 @@ def skip_if_locked(
                     try:
                         return await task(*args, **kwargs)
                     finally:
-                        with contextlib.suppress(evermind.LockLost):
-                            await held.release(after=max(0, until - now()))
+                        if (left := until - now()) > 0:
+                            with contextlib.suppress(evermind.LockLost):
+                                await held.release(after=left)
 
             return run_async
 
