@@ -164,8 +164,7 @@ class Call:
             return
         schedule.is_queued = True
         is_successor = schedule.hedges > 1 or len(self._router.nodes) == 1
-        if is_successor or self._cluster.budget.take():
-            self._send(is_repeat=not is_successor, is_free=True)
+        self._send(is_repeat=not is_successor, is_free=True)
 
     def _retry(self, attempt: Attempt) -> None:
         """Handle a temporary failure: set the time of the next attempt, or raise."""
