@@ -187,7 +187,7 @@ class Call:
             self._restart(error)
         else:
             self._has_arrived |= attempt.has_arrived()
-        self._retry_at = self._schedule.retry_time(attempt)
+        self._retry_at = self._schedule.retry_time(attempt, len(self._router.nodes) == 1)
         path = request.path.partition("?")[0]
         self._cluster.reporter.log(logging.DEBUG, "retrying %s: %s", path, error)
 

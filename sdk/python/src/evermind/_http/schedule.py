@@ -34,6 +34,7 @@ class Schedule:
     window_end: float | None = None
     """The earliest end of the body's window, if the wait is longer."""
     _failures = 0
+    _was_cut = False
     _body_until = math.inf
 
     def __init__(self, request: Request, timeout: float) -> None:
@@ -72,7 +73,7 @@ class Schedule:
         time = attempt.sent + min(delay, self._overlap_after)
         return time if time < self.waits_until else overdue
 
-    def retry_time(self, attempt: Attempt) -> float:
+    def retry_time(self, attempt: Attempt, is_sole: bool) -> float:
         """Return the start of the attempt that follows a temporary failure, or raise its error."""
         error, time = attempt.error, now()
         assert error
@@ -86,9 +87,11 @@ class Schedule:
                 self._failures, self._body_until = 0, time
             elif attempt.is_waiting() and age >= _QUEUED_AFTER:
                 self._failures, self.is_queued = 0, True
-                # A proxy that has cut the request will do so again.
-                if attempt.is_foreign or (attempt.is_broken and age >= _IDLE_CUT_MIN):
+                # A proxy that has cut the request will do so again. A node fails only once.
+                is_cut = attempt.is_broken and age >= _IDLE_CUT_MIN
+                if attempt.is_foreign or (is_cut and (is_sole or self._was_cut)):
                     self._overlap_after = max(1, min(self._overlap_after, age * 0.8))
+                self._was_cut |= is_cut
         if least and time + least >= self.expires:
             raise error
         longest = ceiling(self._failures)
