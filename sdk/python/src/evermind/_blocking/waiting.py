@@ -49,7 +49,7 @@ def wait_for_socket(poller: Poller, descriptor: int, is_writing: bool, timeout: 
     """Wait for at most `timeout`. Return `True` if the socket is ready."""
     library = green_library()
     if not library:
-        return bool(poller.wait({descriptor: is_writing}, timeout))
+        return poller.wait_for_one(descriptor, is_writing, timeout)
     with contextlib.suppress(_NotReady):
         if library == "gevent":
             from gevent.socket import wait_read, wait_write

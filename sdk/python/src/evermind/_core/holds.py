@@ -89,11 +89,13 @@ class Holds(Generic[H]):
     def of_block(self, caller: object, block: int) -> H:
         """Return the grant of a block that ends. Frameworks may end it in another thread."""
         blocks = [hold for hold in self._holds[:] if hold.block is not None]
-        blocks = [hold for hold in blocks if hold.block == block] or blocks
-        own = [hold for hold in blocks if hold.caller == caller]
-        if not own and len(blocks) != 1:
+        if len(blocks) > 1:
+            blocks = [hold for hold in blocks if hold.block == block] or blocks
+        if len(blocks) > 1:
+            blocks = [hold for hold in blocks if hold.caller == caller]
+        if not blocks:
             raise RuntimeError("this block began in another thread or task: use a lock for each")
-        handle: H = (own or blocks)[-1].handle
+        handle: H = blocks[-1].handle
         return handle
 
     def forget(self, handle: H | None) -> None:

@@ -23,6 +23,8 @@ from evermind._time import now
 _EXPIRED = ("client_expired", "operation_stale", "idempotency_mismatch")
 _CLUSTER_HINT = "; hint: check the endpoints, or restart the client if its cluster was replaced"
 
+_decode = json.JSONDecoder().decode
+
 
 def _is_plaintext(failure: BaseException | None) -> bool:
     """Return `True` if the reply to a TLS handshake was not TLS."""
@@ -118,8 +120,8 @@ class Attempt:
             self._finish(error)
         else:
             body = {} if outcome.status == 204 else parse(outcome.body)
-            delay = outcome.headers.get(b"retry-after", b"")[:9]
-            self.answer(outcome.status, body, int(delay) if delay.isdigit() else None)
+            delay = outcome.headers.get(b"retry-after", b"")
+            self.answer(outcome.status, body, int(delay[:9]) if delay.isdigit() else None)
             if self.error and self.is_foreign and b"This port uses TLS" in outcome.body:
                 self.error.args = (f"{self.error}; hint: the port uses TLS, so use https://",)
 
@@ -231,14 +233,14 @@ class Attempt:
 def parse(body: bytes) -> object:
     """Return the JSON value of a body, or `None`."""
     try:
-        return json.loads(body.decode())
+        return _decode(body.decode())
     except (ValueError, RecursionError):
         return None
 
 
 def numbers(result: dict[str, Any], *names: str) -> list[int]:
     """Return these integer fields of a response, or raise if one is missing."""
-    values: list[Any] = [result.get(name) for name in names]
+    values: list[Any] = list(map(result.get, names))
     for value in values:
         if type(value) is not int or not 0 <= value < 2**64:
             raise not_understood()

@@ -1,6 +1,8 @@
 """Retries, hedging and failover (docs/reference/clients.md)."""
 
 import logging
+from itertools import filterfalse
+from operator import attrgetter
 
 from evermind._errors import EvermindError, OutcomeUnknown, Unavailable
 from evermind._http.attempt import Attempt
@@ -15,6 +17,8 @@ from evermind._time import now
 
 # A replaced waiting request stays open for this time, so that its successor is queued first.
 _HANDOVER = 1.0
+
+_is_open = attrgetter("is_open")
 
 
 class Call:
@@ -130,7 +134,7 @@ class Call:
 
     def _collect(self) -> Attempt | None:
         """Handle the attempts that have ended. Return the one with a final response, if any."""
-        ended = [each for each in self._attempts if not each.is_open]
+        ended = list(filterfalse(_is_open, self._attempts))
         for attempt in ended:
             self._attempts.remove(attempt)
             if attempt.is_final():

@@ -24,6 +24,8 @@ class Cluster:
         self.reporter = Reporter(runtime, config.telemetry)
         self.budget = Budget()
         self._id = ""
+        self._header = b""
+        """The `Evermind-Cluster` from which the id was adopted."""
 
     def connect(self, node: Node) -> Connection:
         """Create a connection to a node that has an address."""
@@ -48,8 +50,8 @@ class Cluster:
 
     def accepts(self, response: Response) -> bool:
         """Adopt the first cluster or a successor. Return `False` to discard the response."""
-        identity = _IDENTITY.fullmatch(response.headers.get(b"evermind-cluster", b""))
-        if not identity:
+        header = response.headers.get(b"evermind-cluster", b"")
+        if header == self._header or not (identity := _IDENTITY.fullmatch(header)):
             return True
         name = identity[1].decode()
         # All ids have the same length, so only a whole id can match.
@@ -57,5 +59,5 @@ class Cluster:
         if self._id not in ("", name) and self._id.encode() not in ancestors:
             return response.status == 421
         if response.status != 401 and (self._id or int(identity[2])):
-            self._id = name
+            self._id, self._header = name, header
         return True

@@ -2,6 +2,7 @@
 
 import ssl
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Protocol
 
 from evermind._http import wire
@@ -18,6 +19,8 @@ from evermind._time import now
 _SILENCE_MAX = 5.0
 # The longest duration of any request, because proxies close idle connections.
 _REQUEST_MAX = 25.0
+
+_is_repeat = attrgetter("is_repeat")
 
 
 class _Lane(Protocol):
@@ -50,7 +53,7 @@ class Exchange:
         self._lag = lane.cluster.runtime.timers.lag
         self._attempts = attempts
         self._api_key = lane.cluster.config.api_key()
-        self._is_repeat = any(attempt.is_repeat for attempt in attempts)
+        self._is_repeat = any(map(_is_repeat, attempts))
         self._connection = lane.pool.take(self._is_repeat)
         request, limit = attempts[0].request, _SILENCE_MAX
         if self.may_wait:

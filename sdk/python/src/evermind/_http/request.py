@@ -25,7 +25,7 @@ BATCH_OPERATIONS = {
     "/v1/sessions/keepalive": "keepAlive",
 }
 
-encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False, check_circular=False).encode
 """Returns JSON in ASCII, so its length is its size in bytes."""
 
 

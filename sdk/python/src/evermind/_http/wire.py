@@ -61,9 +61,10 @@ def is_acceptance(head: Response) -> bool:
 
 def after_acceptance(response: Response) -> Response | Exception:
     """Return the response that the leader would have sent without `Prefer`."""
-    body = parse(response.body)
-    if not isinstance(body, (dict, list)):
+    # A proxy may end the body in good order after it has lost the leader.
+    if not response.body.rstrip().endswith((b"}", b"]")):
         return ConnectionError("the response is incomplete")
+    body = parse(response.body) if b'"code"' in response.body else None
     status = body.get("status") if isinstance(body, dict) and "code" in body else 200
     return Response(status if type(status) is int else 504, response.headers, response.body)
 

@@ -66,6 +66,14 @@ class Poller:
         self._poll = None if sys.platform == "win32" else original("select", "poll")
         self._select = original("select", "select")
 
+    def wait_for_one(self, descriptor: int, is_writing: bool, timeout: float) -> bool:
+        """Return `True` if the descriptor becomes ready in time."""
+        if not self._poll:
+            return bool(self.wait({descriptor: is_writing}, timeout))
+        poll = self._poll()
+        poll.register(descriptor, select.POLLOUT if is_writing else select.POLLIN)
+        return bool(poll.poll(timeout * 1000))
+
     def wait(self, descriptors: dict[int, bool], timeout: float | None) -> list[int]:
         """Return the ready descriptors. A value of `True` waits for writing instead of reading."""
         if self._poll:
