@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 from evermind._core.core import Core
 from evermind._core.plain import holders
 from evermind._errors import EvermindError, not_understood
+from evermind._http.node import Node
 from evermind._http.request import Request
 from evermind._options import full_key, without_prefix
 from evermind._records import Event, Leader
@@ -43,6 +44,8 @@ class Watcher:
         self._filter = {**self._locks, "types": names} if names else self._locks
         self._has_snapshot = snapshot
         self._cursor = after
+        self._node: Node | None = None
+        """Each node limits its watchers, so they must not all follow their client to the leader."""
         self._listed: dict[str, list[int]] = {}
         """The fencing tokens in the last snapshot, by key."""
 
@@ -51,13 +54,13 @@ class Watcher:
         events = []
         if self._cursor is not None:
             query = {**self._filter, "after": self._cursor, "wait": _POLL_MS}
-            page = await _read(core, "/v1/events", query, "cursor_gone")
+            page = await self._read(core, "/v1/events", query, "cursor_gone")
             if page is not None:
                 self._cursor = _cursor(page)
                 return [_event(core, each) for each in page["events"] if self._is_news(each)]
             events.append({"type": "lagged"})
         # The cursor comes first, so that no change after `lagged` or the snapshot is missed.
-        cursor = _cursor(await _read(core, "/v1/events", {**self._filter, "wait": 0}))
+        cursor = _cursor(await self._read(core, "/v1/events", {**self._filter, "wait": 0}))
         self._listed = {}
         if self._has_snapshot:
             events += [*await self._snapshot(core), {"type": "progress", "cursor": cursor}]
@@ -67,11 +70,11 @@ class Watcher:
     async def _snapshot(self, core: Core) -> list[dict[str, Any]]:
         locks = []
         if "key" in self._locks:
-            if lock := await _read(core, "/v1/locks", self._locks, "lock_not_found"):
+            if lock := await self._read(core, "/v1/locks", self._locks, "lock_not_found"):
                 locks.append(lock)
         else:
             query = self._locks | {"limit": 1000}
-            while page := await _read(core, "/v1/locks", query):
+            while page := await self._read(core, "/v1/locks", query):
                 locks += page["locks"]
                 if not page.get("cursor"):
                     break
@@ -83,6 +86,27 @@ class Watcher:
                 self._listed.setdefault(lock["key"], []).append(holder["fencingToken"])
                 events.append({"type": "held", **common, **holder})
         return events
+
+    async def _read(
+        self, core: Core, path: str, query: dict[str, Any], absent: str | None = None
+    ) -> dict[str, Any] | None:
+        """Repeat a read until it succeeds. Return `None` after the error code `absent`."""
+
+        async def attempt() -> dict[str, Any] | None:
+            request = Request(f"{path}?{urlencode(query)}", method="GET", timeout=_READ_MAX)
+            request.node = self._node
+            if "after" in query:
+                request.window, request.grace = _POLL_MS / 1000, _POLL_GRACE
+            try:
+                response = await core.transport.call(request)
+            except EvermindError as error:
+                if error.code == absent:
+                    return None
+                raise
+            self._node = response.node
+            return response.result
+
+        return await core.persist(attempt)
 
     def _is_news(self, event: dict[str, Any]) -> bool:
         """Return `False` for an event that the snapshot, which is newer than the cursor, has."""
@@ -117,25 +141,6 @@ class Leaders:
             if is_empty or (has_ended and token == self._newest):
                 self._has_leader = False
                 yield None
-
-
-async def _read(
-    core: Core, path: str, query: dict[str, Any], absent: str | None = None
-) -> dict[str, Any] | None:
-    """Repeat a read until it succeeds. Return `None` after the error code `absent`."""
-
-    async def attempt() -> dict[str, Any] | None:
-        request = Request(f"{path}?{urlencode(query)}", method="GET", timeout=_READ_MAX)
-        if "after" in query:
-            request.window, request.grace = _POLL_MS / 1000, _POLL_GRACE
-        try:
-            return (await core.transport.call(request)).result
-        except EvermindError as error:
-            if error.code == absent:
-                return None
-            raise
-
-    return await core.persist(attempt)
 
 
 def _cursor(page: dict[str, Any] | None) -> str:

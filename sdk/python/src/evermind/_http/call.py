@@ -55,7 +55,8 @@ class Call:
         if request.timeout is not None and request.window + request.timeout <= 0:
             raise Unavailable("the call has expired in the client's queue", "unreachable")
         try:
-            self._send(is_repeat=False)
+            node = request.node
+            self._send(is_repeat=False, node=node if node and not node.is_slow else None)
             while not request.aborted:
                 if final := self._collect():
                     return self._conclude(final)
@@ -104,7 +105,7 @@ class Call:
             if self._tried.issuperset(self._router.nodes):
                 self._tried = frozenset(each.node for each in self._attempts)
             self._retire_waits()
-        if not node or node.is_removed:
+        if not node or node not in self._router.nodes:
             node = self._router.choose(self._tried)
         attempt = self._newest = Attempt(request, schedule.body, node, self._waiter.wake)
         attempt.avoid = self._tried

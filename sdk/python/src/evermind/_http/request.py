@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from evermind._errors import EvermindError
+from evermind._http.node import Node
 from evermind._http.operations import ClientId
 from evermind._runtime.task import Waiter
 
@@ -54,6 +55,8 @@ class Request:
     """True to never use a batch, so that a cancellation closes the connection."""
     client: ClientId | None = None
     """The client id to use. The call stores the id that it has used."""
+    node: Node | None = None
+    """The node to try first, unless it is slow."""
     on_late: Callable[[], object] | None = None
     """Called if an attempt succeeds in its batch after it was given up."""
     on_accept: Callable[[], object] | None = None
