@@ -1,11 +1,13 @@
 import { execFile } from 'node:child_process';
 import dns from 'node:dns';
+import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { type AddressInfo, type Socket, createServer as createTcpServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import tls from 'node:tls';
 import { promisify } from 'node:util';
 
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -45,7 +47,7 @@ async function listenWithTls(name: string) {
   const names = ['-addext', `subjectAltName=${name}`];
   await run('openssl', [...request.split(' '), ...names, '-keyout', key, '-out', cert]);
   const server = createTlsServer({ key: await readFile(key), cert: await readFile(cert) }, empty);
-  return { ...(await listen(server, 'https')), cert };
+  return { ...(await listen(server, 'https')), cert, server };
 }
 
 /** Answers each DNS look-up with the current content of `addresses`. */
@@ -164,6 +166,32 @@ test('each address of a name is an endpoint, and TLS verifies the name', async (
   await new Evermind({ ...options('locks.test'), timeout: 60_000 }).cluster();
   resolveTo(['127.0.0.1']);
   await expect(createApiKey({ ...options('other.test'), licenceKey: 'evl_x' })).rejects.toThrow(/altnames/);
+});
+
+test('one handshake outlives its cancelled call, and serves the next call', async () => {
+  const { server, cert: caFile } = await listenWithTls('IP:127.0.0.1');
+  const paths: unknown[] = [];
+  server.on('request', ({ url }) => paths.push(url));
+  const stalled: Socket[] = [];
+  const gate = createTcpServer({ pauseOnConnect: true }, (socket) => stalled.push(socket));
+  await once(gate.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void gate.close());
+  const endpoint = `https://127.0.0.1:${(gate.address() as AddressInfo).port}`;
+  const evermind = new Evermind({ apiKey, endpoint, caFile, timeout: 60_000 });
+  const connect = vi.spyOn(tls, 'connect');
+  for (const key of ['a', 'b']) {
+    const stop = new AbortController();
+    const call = evermind.getLock({ key, signal: stop.signal });
+    await once(gate, 'connection');
+    stop.abort('enough');
+    await expect(call).rejects.toBe('enough');
+  }
+  expect(connect.mock.results.map(({ value }) => (value as Socket).destroyed)).toEqual([false, true]);
+  for (const socket of stalled) server.emit('connection', socket);
+  await once(server, 'secureConnection');
+  // The gate would stall a new connection.
+  await evermind.cluster();
+  expect(paths).toEqual(['/v1/cluster']);
 });
 
 test('a name is resolved again after a failure', async () => {

@@ -10,19 +10,33 @@ import { ResponseParser } from './response-parser.js';
 const IDLE_TIMEOUT = 4_000;
 /** The most idle connections of the process. */
 const IDLE_MAX = 128;
+/**
+ * The time in ms that TCP gets to connect without a request: its first retransmission timeout. Short,
+ * because Node does not exit while a socket connects, even after `unref`.
+ */
+const SPARE_CONNECT_MAX = 1_000;
 
 /** The idle connections, oldest first. Clients share them, as a program may create one for each job. */
 const idle: Connection[] = [];
+/** The connection of each pool that finishes its handshake although its request was cancelled. */
+const spares = new Map<string, Connection>();
 /** Serves all sockets, because each read is consumed before the next. */
 const buffer = Buffer.allocUnsafeSlow(64 * 1024);
+
+interface Exchange {
+  readonly message: string;
+  readonly response: ResponseParser;
+  readonly done: Done;
+}
 
 /** A keep-alive connection that carries one request at a time. While idle, it lets the process exit. */
 export class Connection {
   readonly #pool: string;
   readonly #socket: Socket;
   /** In ms of the wall clock, which also runs during system suspend. */
-  #idleSince = 0;
-  #exchange: { readonly response: ResponseParser; readonly done: Done } | undefined;
+  #idleSince = Date.now();
+  #isOpen = false;
+  #exchange: Exchange | undefined;
 
   /** Opens a connection. Connections with the same `pool` are interchangeable. */
   constructor(pool: string, connect: (onread: OnReadOpts) => Socket) {
@@ -38,6 +52,7 @@ export class Connection {
         if (this.#exchange?.response.endsAtClose) this.#complete();
         else this.#fail(Object.assign(new Error('the connection was closed'), { code: 'ECONNRESET' }));
       });
+    this.#socket.once('encrypted' in this.#socket ? 'secureConnect' : 'connect', this.#onOpen);
   }
 
   /**
@@ -57,15 +72,36 @@ export class Connection {
     return undefined;
   }
 
-  /** Writes a request. Returns a function that cancels it by closing the connection. */
+  /** Writes a request once the connection is open. Returns a function that cancels the request. */
   send(message: string, done: Done): () => void {
-    const exchange = { response: new ResponseParser(), done };
+    const exchange = { message, response: new ResponseParser(), done };
     this.#exchange = exchange;
-    this.#socket.ref().write(message);
+    if (this.#isOpen) this.#socket.ref().write(message);
     return () => {
-      if (this.#exchange === exchange) this.#close();
+      if (this.#exchange !== exchange) return;
+      if (this.#isOpen || spares.has(this.#pool)) this.#close();
+      else this.#keepAsSpare();
     };
   }
+
+  /** Lets the handshake finish. Otherwise calls that are shorter than a handshake would never succeed. */
+  #keepAsSpare(): void {
+    this.#exchange = undefined;
+    spares.set(this.#pool, this);
+    const socket = this.#socket.unref().setTimeout(IDLE_TIMEOUT);
+    if (!socket.connecting) return;
+    socket.setTimeout(Math.max(1, SPARE_CONNECT_MAX - Math.abs(Date.now() - this.#idleSince)));
+    socket.once('connect', () => socket.setTimeout(IDLE_TIMEOUT));
+  }
+
+  readonly #onOpen = (): void => {
+    this.#isOpen = true;
+    if (this.#exchange) this.#socket.write(this.#exchange.message);
+    else {
+      spares.delete(this.#pool);
+      this.#addToPool();
+    }
+  };
 
   readonly #read = (length: number): boolean => {
     let isComplete = false;
@@ -83,12 +119,17 @@ export class Connection {
     const exchange = this.#exchange;
     this.#exchange = undefined;
     // A server may respond before it has read the whole request.
-    if (exchange?.response.isReusable && this.#socket.writableLength === 0 && idle.length < IDLE_MAX) {
+    if (exchange?.response.isReusable && this.#socket.writableLength === 0) this.#addToPool();
+    else this.#close();
+    exchange?.done(exchange.response);
+  }
+
+  #addToPool(): void {
+    if (idle.length < IDLE_MAX) {
       this.#socket.unref();
       this.#idleSince = Date.now();
       idle.push(this);
     } else this.#close();
-    exchange?.done(exchange.response);
   }
 
   readonly #fail = (cause: unknown): void => {
@@ -100,6 +141,7 @@ export class Connection {
   #close(): void {
     this.#exchange = undefined;
     this.#socket.destroy();
+    if (spares.get(this.#pool) === this) spares.delete(this.#pool);
     const index = idle.indexOf(this);
     if (index >= 0) idle.splice(index, 1);
   }
