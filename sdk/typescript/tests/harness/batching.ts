@@ -51,6 +51,10 @@ export function batching(script?: (exchange: Exchange) => void, options?: Evermi
     fetch: (url, { body, headers, signal }) =>
       new Promise((respond) => {
         const { host, pathname } = new URL(url);
+        if (pathname === '/readyz') {
+          respond(new Response());
+          return;
+        }
         const isBatch = pathname === '/v1/batch';
         const json: unknown = JSON.parse(body ?? '');
         const { 'Evermind-Client': client, 'Evermind-Operation': operation } = headers;

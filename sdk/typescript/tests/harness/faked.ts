@@ -13,10 +13,10 @@ export interface Asked {
 /** A JSON body, whose `status` is the HTTP status, or `hang` for no response. */
 export type Faked = Record<string, unknown> | 'hang';
 
-/** Wraps the `fetch` of a faked node, so that it refuses batches as an older node does. */
+/** Wraps the `fetch` of a faked node, so that it refuses batches and probes. */
 export function withoutBatches(fetch: Fetch): Fetch {
   return (url, init) =>
-    url.endsWith('/v1/batch')
+    url.endsWith('/v1/batch') || url.endsWith('/readyz')
       ? Promise.resolve(Response.json({ code: 'not_found' }, { status: 404 }))
       : fetch(url, init);
 }

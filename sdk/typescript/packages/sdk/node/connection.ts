@@ -1,6 +1,6 @@
 import type { OnReadOpts, Socket } from 'node:net';
 
-import type { Done } from '../src/http/exchange.js';
+import type { Done, HttpRequest } from '../src/http/exchange.js';
 import { ResponseParser } from './response-parser.js';
 
 /**
@@ -73,13 +73,15 @@ export class Connection {
   }
 
   /** Writes a request once the connection is open. Returns a function that cancels the request. */
-  send(message: string, done: Done): () => void {
+  send(message: string, { isProbe }: HttpRequest, done: Done): () => void {
     const exchange = { message, response: new ResponseParser(), done };
     this.#exchange = exchange;
-    if (this.#isOpen) this.#socket.ref().write(message);
+    if (isProbe) this.#socket.unref();
+    else this.#socket.ref();
+    if (this.#isOpen) this.#socket.write(message);
     return () => {
       if (this.#exchange !== exchange) return;
-      if (this.#isOpen || spares.has(this.#pool)) this.#close();
+      if (this.#isOpen || isProbe || spares.has(this.#pool)) this.#close();
       else this.#keepAsSpare();
     };
   }

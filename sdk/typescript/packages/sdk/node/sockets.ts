@@ -37,7 +37,7 @@ export function overSockets(trust: Trust): Sender {
     const connection =
       (once ? undefined : Connection.reuse(pool, endpoint.lateSince[lane])) ??
       new Connection(pool, (onread) => connect(url, endpoint.address, context, onread));
-    return connection.send(serialize(request, target), done);
+    return connection.send(serialize(request, target), request, done);
   };
   // Unlike `setImmediate`, `scheduler.yield` is not replaced by fake timers.
   return { send, resolve, defer: (task) => scheduler.yield().then(task) };

@@ -16,6 +16,11 @@ export function builtin(name: string): unknown {
   return host.process?.getBuiltinModule?.(name);
 }
 
+/** Returns true in Cloudflare Workers, where requests and timers end with the event that started them. */
+export function isWorkerd(): boolean {
+  return 'WebSocketPair' in globalThis;
+}
+
 /** Returns an environment variable, or undefined if it is unset, blank or inaccessible. */
 export function variable(name: string): string | undefined {
   try {

@@ -12,8 +12,8 @@ export interface EvermindOptions extends ConnectionOptions {
   readonly apiKeyFile?: string | undefined;
   /**
    * The preferred region (the nodes' `--region`). The client prefers its nodes, and among them the
-   * fastest. It probes every endpoint in the background on its first call, and then at most once a
-   * minute while in use.
+   * leader, or else the fastest. It measures every endpoint in the background on its first call, and
+   * then at most once a minute while in use.
    */
   readonly region?: string | undefined;
   /** A prefix such as `billing:`, which is added to the keys of calls and removed from results. */

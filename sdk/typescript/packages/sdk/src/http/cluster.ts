@@ -1,4 +1,9 @@
-import type { Sender } from './exchange.js';
+import type { HttpResponse, Sender } from './exchange.js';
+
+/** Returns the id of the cluster that a response names, if any. */
+export function clusterOf(response: HttpResponse): string | undefined {
+  return response.header('evermind-cluster')?.split('/')[0];
+}
 
 /**
  * Makes every request name the first cluster that did not reject the credentials, or its latest

@@ -9,6 +9,8 @@ export class Endpoint {
   readonly address: string | undefined;
   /** True after a late or failed request, until a timely response. */
   isSlow = false;
+  /** True if the last response to a lock operation had `Evermind-Prefer: this-node`. */
+  isLeader = false;
   /** True during the first look-up of the host, whose addresses then replace this endpoint. */
   isResolving = false;
   readonly inFlight: Record<LaneName, number> = { renewals: 0, releases: 0, calls: 0, waits: 0 };

@@ -45,6 +45,8 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly path: string;
   /** True if the request will not be repeated after a failure. */
   readonly once?: boolean | undefined;
+  /** True if no caller waits for the response, so that the process may exit. */
+  readonly isProbe?: boolean;
 }
 
 /** A complete response, before its body is parsed. */

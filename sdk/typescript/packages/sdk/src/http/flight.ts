@@ -13,6 +13,7 @@ import {
   unanswered,
   unreachable,
 } from './exchange.js';
+import type { Prober } from './prober.js';
 import { isTemporary, read } from './reply.js';
 
 /** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
@@ -24,6 +25,7 @@ export interface Wire {
   readonly apiKey: Setting<string> | undefined;
   /** Removed from the keys in responses. */
   readonly prefix: string;
+  readonly prober: Prober;
 }
 
 /** The times in ms after which a request is overdue (may be Infinity), and is closed. */
@@ -161,6 +163,7 @@ export class Flight {
     if (response.status === 401) this.#wire.apiKey?.reload();
     if (this.#entries.length > 1) this.#receiveBatch(response);
     else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
+    if (this.#entries[0]?.message.path.startsWith('/lock/')) this.#wire.prober.record(this.endpoint, response);
   };
 
   #receiveBatch(response: HttpResponse): void {

@@ -1,3 +1,4 @@
+import { isWorkerd } from '../client/environment.js';
 import { monotonic } from '../clock.js';
 import { later } from '../timers.js';
 import { BYTES_MAX, type Message, OPERATIONS_MAX, sizeOf } from './batch.js';
@@ -49,7 +50,7 @@ export class Lane {
     this.#name = name;
     // In workerd, a queued call would be sent as part of the event that makes room, and be dropped with
     // that event, without ever freeing its place. The platform limits the connections of each event.
-    this.#capacity = 'WebSocketPair' in globalThis ? Infinity : CAPACITY[name];
+    this.#capacity = isWorkerd() ? Infinity : CAPACITY[name];
     this.#wire = wire;
     this.#endpoints = endpoints;
     this.#budget = budget;

@@ -4,9 +4,10 @@ import type { Fetch } from './exchange.js';
 export interface ConnectionOptions {
   /**
    * One or several nodes of the cluster, as `http://host:port`. The client starts with a random
-   * node, and uses the next when it does not respond. In Node, each of up to 16 addresses of a name
-   * counts as a node. Default: the comma-separated URLs in the variable `EVERMIND_BASE_URL`, or else
-   * the cluster of `evermind dev` on this machine.
+   * node, moves to the leader after 10 lock operations, and uses the next node when one does not
+   * respond. In Node, each of up to 16 addresses of a name counts as a node. Default: the
+   * comma-separated URLs in the variable `EVERMIND_BASE_URL`, or else the cluster of `evermind dev`
+   * on this machine.
    */
   readonly endpoint?: string | readonly string[] | undefined;
   /**

@@ -15,9 +15,9 @@ import { Endpoints } from './endpoints.js';
 import type { Reply, Sender } from './exchange.js';
 import { overFetch } from './fetch.js';
 import { Lane } from './lane.js';
-import { Nearest } from './nearest.js';
 import type { ConnectionOptions } from './options.js';
 import { PendingCall, type Route } from './pending-call.js';
+import { Prober } from './prober.js';
 import type { Slot } from './slots.js';
 import { type Runner, runWaiting } from './waiting.js';
 
@@ -50,7 +50,7 @@ export class Transport implements Runner {
   isClosed = false;
   readonly #route: Route;
   readonly #needsGlobalFetch: boolean;
-  readonly #nearest: Nearest | undefined;
+  readonly #prober: Prober;
   readonly #traceparent: ClientSettings['traceparent'];
   readonly #calls = new Set<PendingCall>();
   /** The functions that end the pauses in progress. */
@@ -70,7 +70,8 @@ export class Transport implements Runner {
       for (const lane of Object.values(this.#route.lanes)) lane.wake();
     });
     const budget = new RetryBudget();
-    const lane = (name: LaneName) => new Lane(name, { sender, apiKey, prefix }, endpoints, budget);
+    const prober = new Prober(region, endpoints, sender.send);
+    const lane = (name: LaneName) => new Lane(name, { sender, apiKey, prefix, prober }, endpoints, budget);
     const lanes = {
       renewals: lane('renewals'),
       releases: lane('releases'),
@@ -90,7 +91,7 @@ export class Transport implements Runner {
       onEnd: this.#onEnd,
     };
     this.#needsGlobalFetch = !options.fetch && !overSockets;
-    this.#nearest = region ? new Nearest(region, endpoints, sender.send) : undefined;
+    this.#prober = prober;
     this.#traceparent = traceparent;
   }
 
@@ -116,7 +117,7 @@ export class Transport implements Runner {
       throw new TypeError('this runtime has no global fetch: set the option `fetch`');
     }
     this.#route.endpoints.resolveOnce();
-    if (!this.isClosing) this.#nearest?.measure();
+    this.#prober.measure();
     // A renewal has no caller, although its timer inherits the context of the acquire.
     const pending = new PendingCall(this.#route, call, call.hedge ? undefined : this.#trace(), claimSlot);
     this.#calls.add(pending);
@@ -154,7 +155,7 @@ export class Transport implements Runner {
   moveOn(): void {
     const { endpoints } = this.#route;
     const [current] = endpoints.all;
-    if (!current || this.#nearest || monotonic() - this.#moved < MOVE_EVERY) return;
+    if (!current || this.#prober.region || monotonic() - this.#moved < MOVE_EVERY) return;
     this.#moved = monotonic();
     endpoints.markSlow(current);
   }
@@ -167,7 +168,7 @@ export class Transport implements Runner {
     const reason = closed();
     const end = monotonic() + this.timeout;
     this.isClosing = true;
-    this.#nearest?.stop();
+    this.#prober.stop();
     for (const wake of this.#pauses) wake();
     for (const call of this.#calls) if (call.lane !== 'releases') call.abort(reason);
     await drain(reason);

@@ -1,0 +1,121 @@
+import { isWorkerd } from '../client/environment.js';
+import { monotonic } from '../clock.js';
+import { later } from '../timers.js';
+import { clusterOf } from './cluster.js';
+import type { Endpoint } from './endpoint.js';
+import type { Endpoints } from './endpoints.js';
+import type { HttpResponse, Send } from './exchange.js';
+
+/** The minimum intervals in ms between two measurements for a region, and two searches for the leader. */
+const MEASURE_EVERY = 60_000;
+const SEARCH_EVERY = 10_000;
+/** The number of consecutive responses from followers that starts a search for the leader. */
+const SEARCH_AFTER = 10;
+/** Probe timeout in ms. */
+const PROBE_TIMEOUT = 2_000;
+
+/** The functions that end probes in progress. */
+type Probes = Set<() => void>;
+
+/** Probes the endpoints in the background, to put the preferred region first, and then the leader. */
+export class Prober {
+  readonly region: string | undefined;
+  readonly #endpoints: Endpoints;
+  readonly #send: Send;
+  readonly #measurement: Probes = new Set();
+  readonly #search: Probes = new Set();
+  /** The earliest monotonic times of the next measurement, and of the next search. */
+  #measureAt: number;
+  #searchAt = isWorkerd() ? Infinity : -Infinity;
+  #followerResponses = 0;
+
+  constructor(region: string | undefined, endpoints: Endpoints, send: Send) {
+    this.region = region;
+    this.#endpoints = endpoints;
+    this.#send = send;
+    this.#measureAt = region ? -Infinity : Infinity;
+  }
+
+  /** Sorts the endpoints by their distance, if there is a region and a measurement is due. */
+  measure(): void {
+    const { all } = this.#endpoints;
+    const now = monotonic();
+    if (now < this.#measureAt || all.some(({ isResolving }) => isResolving)) return;
+    this.#measureAt = now + MEASURE_EVERY;
+    const probes = all.map(async (endpoint) => ({ endpoint, distance: await this.#distance(endpoint) }));
+    void Promise.all(probes).then((results) => {
+      const ready = results.filter(({ distance }) => distance < Infinity);
+      ready.sort((a, b) => b.distance - a.distance);
+      for (const { endpoint } of ready) this.#endpoints.prefer(endpoint);
+    });
+  }
+
+  /** Records the response to a lock operation or a batch, and searches for the leader if that is due. */
+  record(endpoint: Endpoint, response: HttpResponse): void {
+    endpoint.isLeader = isFromLeader(response);
+    this.#followerResponses = endpoint.isLeader ? 0 : this.#followerResponses + 1;
+    if (this.#followerResponses < SEARCH_AFTER || monotonic() < this.#searchAt) return;
+    this.#searchAt = monotonic() + SEARCH_EVERY;
+    for (const other of this.#endpoints.all.slice(1)) {
+      if (!other.isResolving) void this.#preferIfLeader(other, clusterOf(response));
+    }
+  }
+
+  /** Cancels the probes in progress, and starts no more. */
+  stop(): void {
+    this.#measureAt = this.#searchAt = Infinity;
+    for (const end of [...this.#measurement, ...this.#search]) end();
+  }
+
+  async #preferIfLeader(endpoint: Endpoint, cluster: string | undefined): Promise<void> {
+    const response = await this.#probe(endpoint, this.#search);
+    if (response?.status !== 200 || !isFromLeader(response) || this.#isElsewhere(response)) return;
+    if ((clusterOf(response) ?? cluster) !== cluster) return;
+    this.#endpoints.prefer(endpoint);
+    // A `fetch`, and a socket that is still connecting, would keep the process alive.
+    for (const end of this.#search) end();
+  }
+
+  /**
+   * Returns the round-trip time in ms, plus a penalty for a node in another region; 0 for a leader in
+   * the region; Infinity for a node that is not ready.
+   */
+  async #distance(endpoint: Endpoint): Promise<number> {
+    // The first request may have to open a connection.
+    if ((await this.#probe(endpoint, this.#measurement))?.status !== 200) return Infinity;
+    const sent = monotonic();
+    const response = await this.#probe(endpoint, this.#measurement);
+    if (response?.status !== 200) return Infinity;
+    const roundTrip = monotonic() - sent;
+    if (this.#isElsewhere(response)) return roundTrip + PROBE_TIMEOUT;
+    return isFromLeader(response) ? 0 : roundTrip;
+  }
+
+  #isElsewhere(response: HttpResponse): boolean {
+    return Boolean(this.region) && response.header('evermind-region') !== this.region;
+  }
+
+  #probe(endpoint: Endpoint, probes: Probes): Promise<HttpResponse | undefined> {
+    return new Promise<HttpResponse | undefined>((resolve) => {
+      const done = (response?: HttpResponse) => {
+        probes.delete(end);
+        stopTimer();
+        resolve(response);
+      };
+      const end = () => {
+        done();
+        cancel();
+      };
+      const cancel = this.#send(
+        { endpoint, lane: 'waits', path: '/readyz', method: 'GET', headers: {}, body: null, isProbe: true },
+        done,
+      );
+      const stopTimer = later(PROBE_TIMEOUT, end);
+      probes.add(end);
+    }).catch(() => undefined);
+  }
+}
+
+function isFromLeader(response: HttpResponse): boolean {
+  return response.header('evermind-prefer') === 'this-node';
+}

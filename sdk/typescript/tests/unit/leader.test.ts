@@ -1,0 +1,70 @@
+import { afterEach, expect, test, vi } from 'vitest';
+
+import { Evermind } from '@evermind-sh/sdk';
+
+import { after } from '../harness/faked.ts';
+
+const LEADER = { 'Evermind-Prefer': 'this-node' };
+
+afterEach(() => {
+  vi.useRealTimers();
+  vi.restoreAllMocks();
+});
+
+/** Creates a client that starts at the first of `nodes`, which maps hosts to their response headers. */
+function clientOf(nodes: Record<string, object | 'hang'>, region?: string) {
+  vi.useFakeTimers();
+  vi.spyOn(Math, 'random').mockReturnValue(0);
+  const probes: AbortSignal[] = [];
+  const evermind = new Evermind({
+    apiKey: 'evk_test',
+    endpoint: Object.keys(nodes).map((host) => `http://${host}`),
+    region,
+    fetch: (url, { signal }) =>
+      new Promise((respond) => {
+        const { host, pathname } = new URL(url);
+        const node = nodes[host];
+        if (pathname === '/readyz') probes.push(signal);
+        if (node === 'hang') return;
+        respond(Response.json({ host }, { headers: { 'Evermind-Cluster': 'ours/0', ...node } }));
+      }),
+  });
+  /** Makes `count` calls, and returns the hosts that have answered them. */
+  const call = async (count: number) => {
+    let hosts = '';
+    for (let nth = 0; nth < count; nth++) {
+      hosts += ((await after(1, evermind.release({ key: 'k', uuid: 'u' }))) as { host: string }).host;
+    }
+    return hosts;
+  };
+  return { evermind, call, probes };
+}
+
+test('a client moves to the leader after 10 operations, although another node hangs', async () => {
+  const { call, probes } = clientOf({ a: {}, b: 'hang', c: LEADER });
+  expect(await call(12)).toBe('aaaaaaaaaacc');
+  expect(probes.map(({ aborted }) => aborted)).toEqual([true, false]);
+});
+
+test('probes are 10 s apart, need a call, and end at close', async () => {
+  const { evermind, call, probes } = clientOf({ a: {}, b: 'hang' });
+  await call(30);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(probes).toHaveLength(1);
+  await call(1);
+  await evermind.close();
+  expect(probes.map(({ aborted }) => aborted)).toEqual([true, true]);
+});
+
+test('the leader of another cluster is ignored, even if the client has adopted no cluster', async () => {
+  const { call } = clientOf({ a: {}, b: { ...LEADER, 'Evermind-Cluster': 'other/1' } });
+  expect(await call(12)).not.toContain('b');
+});
+
+test.for([
+  ['near', 'b'],
+  ['far', 'a'],
+] as const)('with a region and a %s leader, the client uses node %s', async ([region, host]) => {
+  const nodes = { a: { 'Evermind-Region': 'near' }, b: { ...LEADER, 'Evermind-Region': region } };
+  expect((await clientOf(nodes, 'near').call(12)).at(-1)).toBe(host);
+});
