@@ -55,7 +55,7 @@ function scoped({ id, fail }, call) {
 }
 
 const OPERATIONS = {
-  connect({ id, endpoints, apiKey, timeout, prefix, telemetry, traceparent }) {
+  connect({ id, endpoints, apiKey, timeout, prefix, telemetry, traceparent, asyncRelease }) {
     const onEvent = ({ type, key, waited, outcome }) => {
       const event = type === 'lost' ? 'loss' : type;
       write({ id, type: 'telemetry', event, key, waited, granted: outcome === 'granted' });
@@ -66,6 +66,7 @@ const OPERATIONS = {
       ...connection,
       apiKey,
       prefix,
+      asyncRelease,
       onEvent: telemetry ? onEvent : undefined,
       traceparent: () => traceparent,
     });

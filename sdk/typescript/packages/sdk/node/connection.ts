@@ -26,6 +26,7 @@ const buffer = Buffer.allocUnsafeSlow(64 * 1024);
 interface Exchange {
   readonly message: string;
   readonly response: ResponseParser;
+  onHead: HttpRequest['onHead'];
   readonly done: Done;
 }
 
@@ -73,8 +74,8 @@ export class Connection {
   }
 
   /** Writes a request once the connection is open. Returns a function that cancels the request. */
-  send(message: string, { isProbe }: HttpRequest, done: Done): () => void {
-    const exchange = { message, response: new ResponseParser(), done };
+  send(message: string, { isProbe, onHead }: HttpRequest, done: Done): () => void {
+    const exchange = { message, response: new ResponseParser(), onHead, done };
     this.#exchange = exchange;
     if (isProbe) this.#socket.unref();
     else this.#socket.ref();
@@ -112,6 +113,11 @@ export class Connection {
       isComplete = this.#exchange.response.push(buffer.toString('latin1', 0, length));
     } catch (error) {
       this.#fail(error);
+    }
+    const exchange = this.#exchange;
+    if (exchange?.onHead && exchange.response.hasHead) {
+      exchange.onHead(exchange.response);
+      exchange.onHead = undefined;
     }
     if (isComplete) this.#complete();
     return true;

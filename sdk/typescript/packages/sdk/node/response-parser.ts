@@ -26,6 +26,11 @@ export class ResponseParser {
   /** The rest of the body or of the current chunk. */
   #missingBytes = 0;
 
+  /** True once the head of the final response has arrived. */
+  get hasHead(): boolean {
+    return this.#state !== 'head';
+  }
+
   /** The body, decoded as UTF-8. Empty if the response was too large. */
   get text(): string {
     return /[\x80-\xff]/.test(this.#body) ? Buffer.from(this.#body, 'latin1').toString() : this.#body;

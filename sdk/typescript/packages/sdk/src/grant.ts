@@ -55,6 +55,7 @@ export interface Terms {
 /** The part of the client that its grants use. */
 export interface GrantOwner {
   readonly prefix: string;
+  readonly asyncRelease: boolean;
   readonly transport: Transport;
   readonly releases: Releases;
   readonly clockWatch: ClockWatch;
@@ -104,7 +105,13 @@ export abstract class Grant implements HeldLock {
 
   /** Implements {@link Lock.release}. */
   release(terms?: ReleaseTerms): Promise<boolean> {
-    return (this.#released ??= this.#release(terms?.after));
+    return (this.#released ??= this.#release(false, terms?.after));
+  }
+
+  /** @internal Releases the lock at the end of its scope, for which the leader's acceptance is enough. */
+  dispose(): Promise<boolean> {
+    // A late repetition could end the next grant of the caller's own uuid.
+    return (this.#released ??= this.#release(this.#owner.asyncRelease && this.#terms.ours));
   }
 
   /**
@@ -143,35 +150,42 @@ export abstract class Grant implements HeldLock {
     return (this.#lost ?? this.#released) !== undefined;
   }
 
-  async #release(after: number | undefined): Promise<boolean> {
+  async #release(isAsync: boolean, after?: number): Promise<boolean> {
     // After a pause of the process this may run before the timer.
     this.check();
     const doubted = this.remaining() <= 0;
     this.#finish();
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
-    const outcome = await this.#sendRelease(after);
+    const outcome = await this.#sendRelease(isAsync && !doubted, after);
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.
     const error = outcome.softened && !doubted ? undefined : outcome.error;
     // A confirmed release shows that the lock was held until then.
     if (error && (doubted || isOver(error))) this.lose(error);
     if (this.#lost) throw this.#lost;
-    if (error) warn(`the release of the lock ${JSON.stringify(this.key)} is not confirmed: ${error.message}`);
+    if (error) this.#warn(error);
     return error === undefined;
   }
 
-  #sendRelease(delay = 0): Promise<ReleaseOutcome> {
+  #warn(error: Error): void {
+    const outcome = isOver(error) ? 'was refused' : 'is not confirmed';
+    warn(`the release of the lock ${JSON.stringify(this.key)} ${outcome}: ${error.message}`);
+  }
+
+  #sendRelease(isAsync: boolean, delay = 0): Promise<ReleaseOutcome> {
     const { key, uuid } = this;
     const { prefix, releases, onEvent } = this.#owner;
     // A value that the server rejects would leave the lock held.
     const after = delay > 0 ? Math.min(Math.ceil(delay), AFTER_MAX) : undefined;
+    const keys = this.keys.map((each) => prefix + each);
     return releases.send({
       path: '/lock/release',
       body: { key: prefix + key, uuid, after },
       until: this.expiresBy(),
       session: this.#session,
       isForeground: !this.#terms.ours,
+      async: isAsync ? { keys, onFailure: this.#warn.bind(this) } : undefined,
       onEnd: (error) => onEvent?.({ type: 'release', key, error }),
     });
   }

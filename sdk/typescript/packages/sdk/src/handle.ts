@@ -28,7 +28,7 @@ export class Lock implements HeldLock {
    * released. Safe to destructure.
    */
   readonly remaining: () => number;
-  /** Calls {@link Lock.release} at the end of `await using`. Missing if the runtime does not support it. */
+  /** Releases the lock at the end of `await using`. Missing if the runtime does not support it. */
   declare [Symbol.asyncDispose]: () => Promise<void>;
   /** A separate object, because the client's timers keep it reachable. */
   readonly #grant: Grant;
@@ -61,9 +61,15 @@ export class Lock implements HeldLock {
     handles?.unregister(this);
     return this.#grant.release(terms);
   }
+
+  /** @internal */
+  dispose(): Promise<boolean> {
+    handles?.unregister(this);
+    return this.#grant.dispose();
+  }
 }
 
-disposeWith(Lock, (lock) => lock.release());
+disposeWith(Lock, (lock) => lock.dispose());
 
 /**
  * A lock that lasts until it is released or its session ends. Created by {@link Session.lock}.

@@ -85,7 +85,8 @@ export async function acquire(
   let failure: unknown;
   core.tasks.add();
   try {
-    const reply = await core.transport.call({
+    const keys = Array.isArray(body.keys) ? body.keys : [firstKey(body)];
+    const reply = await core.releases.accepted.acquire(keys, {
       method: 'POST',
       path: '/lock/acquire',
       body,

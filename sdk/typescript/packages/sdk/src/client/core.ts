@@ -8,7 +8,7 @@ import { files } from '../runtime.js';
 import { type Setting, fileSetting, fixedSetting } from '../setting.js';
 import { WaitGroup } from '../wait-group.js';
 import { ClockWatch } from './clock-watch.js';
-import { defaultOwner, variable, warn } from './environment.js';
+import { defaultOwner, isWorkerd, variable, warn } from './environment.js';
 import type { EvermindOptions, TelemetryEvent, Trouble } from './options.js';
 import { Releases } from './releases.js';
 
@@ -43,6 +43,7 @@ export interface Holding {
 export class Core implements GrantOwner {
   readonly transport: Transport;
   readonly prefix: string;
+  readonly asyncRelease: boolean;
   readonly owner: string | undefined;
   readonly holdings = new Map<HeldLock, Holding>();
   /** The keys and uuids of the locks that the client holds or is acquiring with `adopt`. */
@@ -59,6 +60,8 @@ export class Core implements GrantOwner {
   /** @throws TypeError for invalid options. */
   constructor(options: EvermindOptions) {
     this.prefix = options.prefix ?? '';
+    this.asyncRelease = options.asyncRelease ?? !isWorkerd();
+    if (typeof this.asyncRelease !== 'boolean') throw new TypeError('asyncRelease must be true or false');
     this.transport = new Transport(options, {
       apiKey: apiKeyOf(options),
       prefix: this.prefix,

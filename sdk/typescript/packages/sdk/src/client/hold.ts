@@ -94,11 +94,11 @@ export async function hold<T>(core: Core, lock: Grant, routine: Routine<T>): Pro
   keepRunning();
   try {
     const result = await run(core, lock, routine);
-    await lock.release();
+    await lock.dispose();
     return result;
   } catch (error) {
     // The routine's own error matters more.
-    await lock.release().catch(() => undefined);
+    await lock.dispose().catch(() => undefined);
     throw error;
   } finally {
     allowExit();
@@ -116,7 +116,7 @@ async function run<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> 
   try {
     return await routine(lock);
   } finally {
-    lock.release().catch(() => undefined);
+    lock.dispose().catch(() => undefined);
     core.tasks.done();
   }
 }

@@ -23,6 +23,12 @@ export interface EvermindOptions extends ConnectionOptions {
    * bytes, or null for none. Default: `user@host:pid` in Node and Bun, none in other runtimes.
    */
   readonly owner?: string | null | undefined;
+  /**
+   * True to end `withLock`, `elect` and `await using` once the leader has checked and ordered the
+   * release; false to wait for its commit too. `release()` always waits. Default: true, except in
+   * Cloudflare Workers, where the confirmation would be dropped at the end of the event.
+   */
+  readonly asyncRelease?: boolean | undefined;
   /** Called for each retry and each lost lock or session, for logs and metrics. Its errors are ignored. */
   readonly onTrouble?: ((trouble: Trouble) => unknown) | undefined;
   /**

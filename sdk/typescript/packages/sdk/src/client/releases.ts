@@ -1,9 +1,10 @@
-import { monotonic } from '../clock.js';
+import { type Moment, left, moment, monotonic } from '../clock.js';
 import { EvermindError, isUnsure } from '../errors.js';
 import type { Call } from '../http/call.js';
 import { type Reply, unanswered } from '../http/exchange.js';
 import type { Transport } from '../http/transport.js';
 import { later } from '../timers.js';
+import { type Acceptance, AcceptedReleases } from './accepted.js';
 import { warn } from './environment.js';
 
 /** The most releases that are repeated. Beyond it, the oldest is given up. */
@@ -14,6 +15,8 @@ const ROUND_MAX = 1_024;
 const ROUND_PAUSE = 500;
 /** The least time in ms for a release whose lease is ending: enough to reach five nodes. */
 const TIMEOUT_MIN = 2_000;
+/** A call that ends this many ms after its time limit has failed because the process was frozen. */
+const FROZEN_AFTER = 250;
 
 /** A release of a lock, the clean-up of an acquire, or the close of a session. */
 export interface Release extends Pick<Call, 'affinity'> {
@@ -25,48 +28,82 @@ export interface Release extends Pick<Call, 'affinity'> {
   readonly session?: AbortSignal | undefined;
   /** True to give up at the time limit, because the caller may use the uuid again. */
   readonly isForeground?: boolean;
+  /** Set if the caller needs only the leader's acceptance. */
+  readonly async?: AsyncTerms | undefined;
   /** Called once, when the release is confirmed or given up. */
   readonly onEnd?: (error: EvermindError | undefined) => void;
 }
 
-export type ReleaseOutcome = Pick<Reply, 'error' | 'softened'>;
+interface AsyncTerms {
+  /** All keys of the grant, with the client's prefix. */
+  readonly keys: readonly string[];
+  /** Called at most once, if the accepted release is refused, or is not confirmed in time. */
+  readonly onFailure: (error: EvermindError) => void;
+}
+
+/** A release until it is confirmed or given up. */
+interface Pending extends Release {
+  acceptance?: Acceptance;
+  /** Set from the acceptance until the first failure. */
+  onFailure?: AsyncTerms['onFailure'] | undefined;
+}
+
+export type ReleaseOutcome = Pick<Reply, 'error' | 'softened'> & { readonly sent?: Moment };
 
 /**
  * Sends releases, and repeats the unconfirmed ones in the background. The repeats run in rounds,
  * between which no request is open, so that a process without other work exits.
  */
 export class Releases {
+  readonly accepted: AcceptedReleases;
   readonly #transport: Transport;
   readonly #endSession: (session: AbortSignal) => void;
   /** The unconfirmed releases, each with the earliest monotonic time of its next call. */
-  readonly #backlog = new Map<Release, number>();
+  readonly #backlog = new Map<Pending, number>();
   #isRepeating = false;
 
   /** `endSession` is called with the session of a release that is given up, as its lock has no lease. */
   constructor(transport: Transport, endSession: (session: AbortSignal) => void) {
     this.#endSession = endSession;
     this.#transport = transport;
+    this.accepted = new AcceptedReleases(transport);
   }
 
-  /** Resolves to the outcome of the first call, within the client's timeout. Never rejects. */
-  send(release: Release): Promise<ReleaseOutcome> {
+  /** Resolves at the acceptance or the end of the first call, within the client's timeout. Never rejects. */
+  send(release: Pending): Promise<ReleaseOutcome> {
     this.#transport.releases.add();
-    return this.#call(release);
+    const { async } = release;
+    if (!async) return this.#call(release);
+    return new Promise((resolve) => {
+      const onAccepted = (sent: Moment) => {
+        release.acceptance = this.accepted.add(async.keys, sent);
+        release.onFailure = async.onFailure;
+        resolve({ error: undefined, softened: false });
+      };
+      void this.#call(release, onAccepted).then(resolve);
+    });
   }
 
-  async #call(release: Release): Promise<ReleaseOutcome> {
+  async #call(release: Pending, onAccepted?: Call['onAccepted']): Promise<ReleaseOutcome> {
     const { path, body, affinity, until } = release;
     const timeout = Math.min(this.#transport.timeout, Math.max(TIMEOUT_MIN, until - monotonic()));
+    const start = moment();
     let outcome: ReleaseOutcome;
     try {
-      outcome = await this.#transport.call({ method: 'POST', path, body, affinity, timeout });
+      outcome = await this.#transport.call({ method: 'POST', path, body, affinity, timeout, onAccepted });
     } catch (error) {
       outcome = { error: EvermindError.is(error) ? error : unanswered(), softened: false };
     }
-    const { error, softened } = outcome;
+    const { error, softened, sent } = outcome;
+    // A later call is also refused if the accepted release has taken effect.
+    const hasFailed = isUnconfirmed(error) ? -left(start) < timeout + FROZEN_AFTER : onAccepted && !softened;
+    if (error && hasFailed && !release.session?.aborted) {
+      release.onFailure?.(error);
+      release.onFailure = undefined;
+    }
     if (isUnconfirmed(error) && this.#isNeeded(release)) {
       this.#postpone(release, error?.status === 429 ? (error.retryAfter ?? 0) : 0);
-    } else this.#end(release, softened ? undefined : error);
+    } else this.#end(release, softened ? undefined : error, sent);
     return outcome;
   }
 
@@ -103,7 +140,8 @@ export class Releases {
     this.#isRepeating = false;
   }
 
-  #end(release: Release, error: EvermindError | undefined): void {
+  #end(release: Pending, error: EvermindError | undefined, sent?: Moment): void {
+    if (release.acceptance) this.accepted.end(release.acceptance, sent);
     this.#backlog.delete(release);
     release.onEnd?.(error);
     this.#transport.releases.done();

@@ -54,7 +54,7 @@ export function join(messages: readonly Message[]): Message {
 
 /** Splits the response to a batch. Returns undefined unless it has `count` results. */
 export function split(response: HttpResponse, count: number): HttpResponse[] | undefined {
-  const results = parse(response.text) as unknown as (Result | null)[] | undefined;
+  const results = (response.json ?? parse(response.text)) as unknown as (Result | null)[] | undefined;
   const isValid =
     response.status === 200 &&
     Array.isArray(results) &&

@@ -1,3 +1,4 @@
+import type { Moment } from '../clock.js';
 import type { EvermindError } from '../errors.js';
 import type { LaneName } from './endpoint.js';
 import { type Affinity, type Counter, Operation } from './operations.js';
@@ -32,6 +33,11 @@ export interface Call {
   readonly signal?: AbortSignal | null | undefined;
   /** Called if an attempt succeeds in its batch after it was given up. */
   readonly onLate?: () => void;
+  /**
+   * Asks the leader to accept this release. Called when it has, while the call continues. The reply has
+   * the same object as `sent` if it is the body of the acceptance.
+   */
+  readonly onAccepted?: ((sent: Moment) => void) | undefined;
   /** Called with the error of a failed attempt while the call continues. */
   readonly onTrouble?: (error: EvermindError) => void;
 }

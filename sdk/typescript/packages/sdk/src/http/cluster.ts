@@ -1,7 +1,7 @@
-import type { HttpResponse, Sender } from './exchange.js';
+import type { ResponseHead, Sender } from './exchange.js';
 
 /** Returns the id of the cluster that a response names, if any. */
-export function clusterOf(response: HttpResponse): string | undefined {
+export function clusterOf(response: ResponseHead): string | undefined {
   return response.header('evermind-cluster')?.split('/')[0];
 }
 
@@ -15,6 +15,10 @@ export function inOneCluster(sender: Sender): Sender {
     ...sender,
     send: (request, done) => {
       if (known) request.headers['Evermind-Cluster'] = known;
+      const { onHead } = request;
+      request.onHead &&= (head) => {
+        if (!known || (clusterOf(head) ?? known) === known) onHead?.(head);
+      };
       return sender.send(request, (response, cause) => {
         const [id, token] = response?.header('evermind-cluster')?.split('/') ?? [];
         const status = response?.status;

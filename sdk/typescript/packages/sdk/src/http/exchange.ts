@@ -47,19 +47,23 @@ export interface HttpRequest extends Pick<FetchInit, 'method' | 'headers' | 'bod
   readonly once?: boolean | undefined;
   /** True if no caller waits for the response, so that the process may exit. */
   readonly isProbe?: boolean;
+  /** Called with the head of the response, before its body has arrived. */
+  onHead?: ((head: ResponseHead) => void) | undefined;
 }
 
 /** A complete response, before its body is parsed. */
 export interface HttpResponse {
   readonly status: number;
   readonly text: string;
-  /** The parsed body of an operation in a batch, which replaces `text`. */
+  /** Replaces `text` if the body is already parsed, as for an operation in a batch. */
   readonly json?: Record<string, unknown> | undefined;
   /** Returns the value of a header, whose name is in lower case. */
   header(name: string): string | null | undefined;
   /** The origin of the response, if the sender has followed a redirect. */
   readonly redirect?: string | undefined;
 }
+
+export type ResponseHead = Pick<HttpResponse, 'status' | 'header'>;
 
 /** Takes the response to a request, or the cause of its failure. Only the first call counts. */
 export type Done = (response: HttpResponse | undefined, cause?: unknown) => void;

@@ -7,10 +7,13 @@ function noStore(): { cache?: 'no-store' } {
 
 /** Sends requests with `fetch`, or else with the global `fetch`. */
 export function overFetch(fetch: Fetch | undefined): Sender {
-  const send: Send = ({ endpoint, path, method, headers, body }, done) => {
-    // In a browser, these headers would fail the CORS check.
-    if ('isSecureContext' in globalThis) delete headers['traceparent'];
-    else headers['User-Agent'] = USER_AGENT;
+  const send: Send = ({ endpoint, path, method, headers, body, onHead }, done) => {
+    if ('isSecureContext' in globalThis) {
+      // In a browser, these headers would fail the CORS check of an older node. Such a node never
+      // reports that it leads.
+      delete headers['traceparent'];
+      if (!endpoint.isLeader) delete headers['Prefer'];
+    } else headers['User-Agent'] = USER_AGENT;
     const stop = new AbortController();
     const exchange = async (): Promise<HttpResponse> => {
       // Looked up for each request, because tests and frameworks replace it.
@@ -22,10 +25,11 @@ export function overFetch(fetch: Fetch | undefined): Sender {
         ...noStore(),
         signal: stop.signal,
       });
+      const head = { status: response.status, header: (name: string) => response.headers.get(name) };
+      onHead?.(head);
       return {
-        status: response.status,
+        ...head,
         text: await response.text(),
-        header: (name) => response.headers.get(name),
         redirect: response.redirected ? new URL(response.url).origin : undefined,
       };
     };

@@ -9,15 +9,18 @@ import {
   type HttpRequest,
   type HttpResponse,
   type Outcome,
+  type ResponseHead,
   type Sender,
   unanswered,
   unreachable,
 } from './exchange.js';
 import type { Prober } from './prober.js';
-import { isTemporary, read } from './reply.js';
+import { isTemporary, read, withFinalStatus } from './reply.js';
 
 /** The time in ms for which a lane of an endpoint sends no batch after one was refused. */
 const SINGLES_FOR = 10_000;
+/** The time in ms to read a body that has arrived while the process was blocked or frozen. */
+const READ_GRACE = 20;
 
 /** The settings of all requests of a client. */
 export interface Wire {
@@ -38,6 +41,8 @@ export interface Timing {
 export interface Passenger {
   readonly call: Call;
   readonly traceparent: string | undefined;
+  /** True if the next request should ask the leader to accept the release. */
+  readonly prefersAsync: boolean;
   onSent(flight: Flight): Timing;
   onOverdue(flight: Flight, error: EvermindError): void;
   onOutcome(flight: Flight, outcome: Outcome): void;
@@ -73,6 +78,7 @@ export class Flight {
   readonly #request: HttpRequest;
   readonly #onEnd: () => void;
   #isOpen = true;
+  #hasGrace = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #cancel: (() => void) | undefined;
 
@@ -102,6 +108,11 @@ export class Flight {
     }
     if (traceparent) headers['traceparent'] = traceparent;
     this.#request = { endpoint, lane, method: call.method, path, headers, body, once: call.once };
+    const asking = entries.filter(({ passenger }) => passenger.prefersAsync);
+    if (asking.length > 0) {
+      headers['Prefer'] = 'respond-async';
+      this.#request.onHead = this.#receiveHead.bind(this, asking);
+    }
   }
 
   send(): void {
@@ -130,7 +141,10 @@ export class Flight {
 
   #startTimer(overdue: number, limit: number): void {
     const onTimer = () => {
-      if (overdue < limit) {
+      if (this.#hasGrace) {
+        this.#hasGrace = false;
+        this.#timer = setTimeout(onTimer, READ_GRACE);
+      } else if (overdue < limit) {
         this.isOverdue = true;
         this.#startTimer(Infinity, limit - overdue);
         const error = unanswered();
@@ -154,16 +168,27 @@ export class Flight {
     return true;
   }
 
+  #receiveHead(asking: readonly Entry[], head: ResponseHead): void {
+    if (!this.#isOpen || head.status !== 202 || head.header('preference-applied') !== 'respond-async') return;
+    // The callers resume, and may block the event loop. Its timers then run before the body is read.
+    this.#hasGrace = true;
+    for (const { passenger } of asking) {
+      if (this.#waiting.has(passenger)) passenger.call.onAccepted?.(this.sent);
+    }
+  }
+
   readonly #receive: Done = (response, cause) => {
     if (!this.#end()) return;
     if (!response) {
       this.#fail(unreachable(this.endpoint.url, cause), true);
       return;
     }
+    if (response.status === 202 && this.#request.onHead) response = withFinalStatus(response);
     if (response.status === 401) this.#wire.apiKey?.reload();
     if (this.#entries.length > 1) this.#receiveBatch(response);
     else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
-    if (this.#entries[0]?.message.path.startsWith('/lock/')) this.#wire.prober.record(this.endpoint, response);
+    if (this.#entries[0]?.message.path.startsWith('/lock/'))
+      this.#wire.prober.record(this.endpoint, response);
   };
 
   #receiveBatch(response: HttpResponse): void {

@@ -90,6 +90,10 @@ export class PendingCall implements QueuedCall {
       });
   }
 
+  get prefersAsync(): boolean {
+    return this.call.onAccepted !== undefined && this.#attempts.total === 0;
+  }
+
   abort(reason: unknown): void {
     this.#end();
     this.#reject(reason);

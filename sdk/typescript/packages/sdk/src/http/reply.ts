@@ -51,6 +51,15 @@ export function read(
   return { body, error, foreign: !problem, softened: success && problem !== undefined, sent, received };
 }
 
+/** Replaces the 202 of an accepted release with the status of the outcome in its body. */
+export function withFinalStatus(response: HttpResponse): HttpResponse {
+  const { text } = response;
+  const json = parse(text);
+  // A proxy may end a body that was cut off as if it were complete.
+  const status = json && !json['code'] ? 200 : Number(json?.['status']) || 502;
+  return { status, text, json, header: (name) => response.header(name) };
+}
+
 /** Returns the origin to which a response redirects, if it does. */
 function redirectOf(response: HttpResponse, base: string): string | undefined {
   const location = response.status >= 300 && response.status < 400 && response.header('location');
