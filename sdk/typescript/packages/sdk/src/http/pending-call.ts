@@ -204,8 +204,9 @@ export class PendingCall implements QueuedCall {
     if (reply.foreign) endpoints.markSlow(endpoint);
     else {
       endpoints.markResponsive(endpoint, !isOverdue);
-      // The node has overtaken an earlier request, which could not be called late.
-      if (lane === 'waits' && !isOverdue && this.#attempts.size > 0) endpoints.prefer(endpoint);
+      // The node has overtaken a request to the current node, which could not be called late.
+      const [current = endpoint] = endpoints.all;
+      if (lane === 'waits' && !isOverdue && this.#attempts.isAt(current)) endpoints.prefer(endpoint);
       if (!reply.error) budget.recordSuccess();
       // Other refusals happen before the cluster records the client.
       if (!reply.error || isDecision(reply.error)) {

@@ -61,6 +61,11 @@ export class Prober {
     }
   }
 
+  /** Starts no search for `ms`, because the client has left a busy leader on purpose. */
+  postponeSearch(ms: number): void {
+    this.#searchAt = Math.max(this.#searchAt, monotonic() + ms);
+  }
+
   /** Cancels the probes in progress, and starts no more. */
   stop(): void {
     this.#measureAt = this.#searchAt = Infinity;

@@ -157,6 +157,7 @@ export class Transport implements Runner {
     const [current] = endpoints.all;
     if (!current || this.#prober.region || monotonic() - this.#moved < MOVE_EVERY) return;
     this.#moved = monotonic();
+    this.#prober.postponeSearch(MOVE_EVERY);
     endpoints.markSlow(current);
   }
 
