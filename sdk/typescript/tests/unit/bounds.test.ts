@@ -126,3 +126,18 @@ test('a listener that close calls may close the client too', async () => {
   calls.push(evermind.close());
   expect(await after(100, Promise.all(calls))).toEqual([undefined, undefined]);
 });
+
+test('every waiting request is hedged, even without a token', async () => {
+  const { evermind, seen } = batching(undefined, { endpoint });
+  for (const key of keysOf(120)) await after(0, evermind.lock(key, { wait: 60_000 }));
+  await vi.advanceTimersByTimeAsync(1_100);
+  expect(seen).toHaveLength(240);
+});
+
+test('the crash of one node does not shorten the requests of a wait', async () => {
+  const { evermind, seen } = batching(undefined, { endpoint });
+  await after(4_000, evermind.lock('k', { wait: 60_000 }));
+  seen[0]?.respond(new Response('', { status: 502 }));
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(seen).toHaveLength(3);
+});

@@ -192,10 +192,10 @@ export class PendingCall implements QueuedCall {
   }
 
   #continueWait(wait: Wait): void {
-    const maySend = wait.wasQueued || this.#route.budget.take();
     wait.recordQueued();
     this.#failures?.resetBackoff();
-    this.#enqueue(false, maySend ? undefined : monotonic() + wait.nextRequestAfter(false, 0));
+    // Free, because the wait would lose its position at a frozen node. Wait slots bound these requests.
+    this.#enqueue(false);
   }
 
   #accept({ endpoint, isOverdue, lane }: Flight, reply: Reply): void {
@@ -228,7 +228,7 @@ export class PendingCall implements QueuedCall {
     const isReplaced = this.#wait && flight.isOverdue && !outcome.reply && !outcome.broken;
     if (!isReplaced) endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely) return;
-    if (this.#wait?.recordFailure(flight, outcome)) failures.resetBackoff();
+    if (this.#wait?.recordFailure(flight, outcome, endpoints.all.length === 1)) failures.resetBackoff();
     if (outcome.error?.code === 'restoring' && this.#attempts.size === 0) this.#wait?.shortenAfter(0);
     // A wait needs its successor, even at a node that has one of its requests.
     if (this.lane === 'waits') this.#avoided = flight.endpoint;

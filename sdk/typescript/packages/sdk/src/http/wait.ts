@@ -38,6 +38,7 @@ export class Wait {
   part: Part;
   readonly #call: Call;
   #needsPart: boolean;
+  #wasCut = false;
   #successorAfter: number;
   /** The last monotonic time at which the acquire was probably in the lock's queue. */
   #queuedAt = -Infinity;
@@ -64,12 +65,16 @@ export class Wait {
   }
 
   /** Records a failed request. Returns true if it had probably been waiting. */
-  recordFailure({ sent, ended, lane }: Flight, { reply, broken }: Outcome): boolean {
+  recordFailure({ sent, ended, lane }: Flight, { reply, broken }: Outcome, isSoleEndpoint: boolean): boolean {
     const duration = ended.monotonic - sent.monotonic;
     if (lane !== 'waits' || duration < QUEUED_AFTER || ended.monotonic > this.end) return false;
     // A proxy that closes waiting requests will do so again, so the successor must come earlier.
     if (reply?.foreign ?? (broken && duration >= IDLE_CUT_MIN)) {
-      this.#successorAfter = Math.max(QUEUED_AFTER, Math.min(this.#successorAfter, duration * 0.8));
+      // Among several endpoints, the first cut is more probably the crash of a node.
+      if (isSoleEndpoint || this.#wasCut) {
+        this.#successorAfter = Math.max(QUEUED_AFTER, Math.min(this.#successorAfter, duration * 0.8));
+      }
+      this.#wasCut = true;
     }
     this.recordQueued();
     return true;
