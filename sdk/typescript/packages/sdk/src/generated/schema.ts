@@ -3192,6 +3192,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3205,6 +3206,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3218,6 +3220,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3232,6 +3235,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3245,6 +3249,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3259,6 +3264,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3272,6 +3278,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3286,6 +3293,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3299,6 +3307,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3313,6 +3322,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3327,6 +3337,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3340,6 +3351,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3354,6 +3366,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3367,6 +3380,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3381,6 +3395,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3395,6 +3410,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3409,6 +3425,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3422,6 +3439,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3435,6 +3453,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3449,6 +3468,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3463,6 +3483,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3477,6 +3498,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3491,6 +3513,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3504,6 +3527,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3518,6 +3542,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3532,6 +3557,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3546,6 +3572,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3561,6 +3588,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3575,6 +3603,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3589,6 +3618,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3602,6 +3632,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3616,6 +3647,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3630,6 +3662,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3644,6 +3677,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3657,6 +3691,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3672,6 +3707,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3687,6 +3723,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3702,6 +3739,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3716,6 +3754,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3731,6 +3770,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3745,6 +3785,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3760,6 +3801,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3774,6 +3816,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3789,6 +3832,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3803,6 +3847,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3817,6 +3862,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3831,6 +3877,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3845,6 +3892,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3858,6 +3906,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3873,6 +3922,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3887,6 +3937,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3901,6 +3952,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3918,6 +3970,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3934,6 +3987,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3951,6 +4005,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 RateLimit: components["headers"]["RateLimit"];
                 "RateLimit-Policy": components["headers"]["RateLimitPolicy"];
@@ -3967,6 +4022,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3981,6 +4037,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -3995,6 +4052,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4009,6 +4067,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4023,6 +4082,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4036,6 +4096,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4051,6 +4112,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4066,6 +4128,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4079,6 +4142,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4094,6 +4158,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4108,6 +4173,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "WWW-Authenticate": components["headers"]["WwwAuthenticate"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -4122,6 +4188,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4136,6 +4203,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4150,6 +4218,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4164,6 +4233,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4177,6 +4247,7 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4191,6 +4262,7 @@ export interface components {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
@@ -4209,11 +4281,15 @@ export interface components {
         IdempotencyKey: string;
         /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
         Operation: string;
+        /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+        Prefer: string;
         /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
         RequestId: string;
     };
     requestBodies: never;
     headers: {
+        /** @description `INDEX/MS`: the last applied log entry, and the cluster time, at which the leader checked the first release of the request. For diagnosis. */
+        AcceptedAt: string;
         /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, and if it differs significantly from the requested lease. */
         Advice: string;
         /** @description The ids of up to 16 clusters that this cluster has succeeded, separated by commas. A client moves to another cluster only if its own is listed. Absent if there are none. */
@@ -4222,6 +4298,10 @@ export interface components {
         Cluster: string;
         /** @description The index of the Raft log entry that decided the request. Absent if no entry did. */
         LogIndex: number;
+        /** @description `this-node` if the node is the leader and has capacity for more clients. A request to it saves one network round trip. */
+        Prefer: string;
+        /** @description Always `respond-async`. */
+        PreferenceApplied: string;
         /** @description The state of the exceeded rate limit (draft-ietf-httpapi-ratelimit-headers-10). `"licence";r=0;t=1` means that 0 requests remain, and that more are allowed in 1 s. Only sent with `rate_limited`. */
         RateLimit: string;
         /** @description The exceeded rate limit. `"licence";q=100;w=1` means 100 requests per 1 s. Only sent with `rate_limited`. */
@@ -4258,6 +4338,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4300,6 +4381,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4356,6 +4438,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4390,6 +4473,8 @@ export interface operations {
                 "Evermind-Client"?: components["parameters"]["Client"];
                 /** @description The sequence number of this operation, and the operations that the client will not retry: `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]`. See docs/reference/clients.md. */
                 "Evermind-Operation"?: components["parameters"]["Operation"];
+                /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+                Prefer?: components["parameters"]["Prefer"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
@@ -4410,8 +4495,25 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReleaseResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            /** @description The leader has accepted the release. After the commit, the body is its result */
+            202: {
+                headers: {
+                    "Evermind-Accepted-At": components["headers"]["AcceptedAt"];
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Preference-Applied": components["headers"]["PreferenceApplied"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
@@ -4438,6 +4540,8 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
+                /** @description With `respond-async`, the leader may answer a release, or a batch of only releases, with 202 before the commit. That is no outcome: the result follows as the body. See docs/reference/spec.md. */
+                Prefer?: components["parameters"]["Prefer"];
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
                 /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
@@ -4457,7 +4561,24 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BatchResponse"];
+                };
+            };
+            /** @description The leader has accepted all releases. After the commit, the body has their results */
+            202: {
+                headers: {
+                    "Evermind-Accepted-At": components["headers"]["AcceptedAt"];
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Preference-Applied": components["headers"]["PreferenceApplied"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
                 };
@@ -4506,6 +4627,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4550,6 +4672,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4596,6 +4719,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4651,6 +4775,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4697,6 +4822,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4745,6 +4871,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -4792,6 +4919,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4837,6 +4965,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4884,6 +5013,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4926,6 +5056,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -4971,6 +5102,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5011,6 +5143,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5049,6 +5182,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5091,6 +5225,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5137,6 +5272,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5185,6 +5321,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5233,6 +5370,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5276,6 +5414,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5325,6 +5464,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5376,6 +5516,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5412,6 +5553,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5451,6 +5593,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5493,6 +5636,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5531,6 +5675,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5566,6 +5711,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5605,6 +5751,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "Retry-After": components["headers"]["RetryAfter"];
                     "X-Request-Id": components["headers"]["RequestId"];
@@ -5652,6 +5799,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5695,6 +5843,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5736,6 +5885,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5779,6 +5929,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5817,6 +5968,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5859,6 +6011,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5903,6 +6056,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5939,6 +6093,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -5981,6 +6136,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6023,6 +6179,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6067,6 +6224,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6108,6 +6266,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6156,6 +6315,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6210,6 +6370,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6251,6 +6412,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6287,6 +6449,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6321,6 +6484,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6368,6 +6532,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6413,6 +6578,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6460,6 +6626,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6507,6 +6674,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6550,6 +6718,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6588,6 +6757,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6626,6 +6796,7 @@ export interface operations {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
                     "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
@@ -6660,6 +6831,7 @@ export interface operations {
                 headers: {
                     "Evermind-Ancestors": components["headers"]["Ancestors"];
                     "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
                     "Evermind-Region": components["headers"]["Region"];
                     "X-Request-Id": components["headers"]["RequestId"];
                     [name: string]: unknown;
