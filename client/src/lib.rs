@@ -31,9 +31,14 @@
 //! a future cancels its call, and dropping a guard releases its lock in the background. Call
 //! [`Client::close`] before the process exits, to wait for these releases.
 //!
-//! A connection belongs to the runtime that opened it. If several runtimes share a client, each
-//! must keep running or be dropped; otherwise calls are delayed or time out. Paused time
-//! (`tokio::time::pause`) is not supported, because it ends time limits at once.
+//! Several runtimes can share a client, and each uses its own connections. A runtime may be idle,
+//! as between calls of `block_on`, only while it has no lock, session or pending release. Concurrent
+//! calls from such runtimes also need [`Client::with_batching`] off, because one runtime sends the
+//! whole batch.
+//!
+//! Paused time (`tokio::time::pause`) is not supported: Tokio then skips to the next timer whenever
+//! it waits for the network, which ends time limits at once. In such a test, call
+//! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
 //!
 //! The client connects to one of the given nodes, and to another when that one fails or is slow. It
 //! retries during the wait of an acquire, and then for [3 s](Client::with_timeout).

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::{self, Handle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::clock::Moment;
@@ -20,8 +21,8 @@ type Connected = Result<(Connection, Duration), TransportError>;
 /// A place in a lane, for a request that can be cancelled.
 pub(super) type Place = Option<OwnedSemaphorePermit>;
 
-/// A pool connects only if it has no idle connection, so it never has more connections than it had
-/// concurrent requests. The pool of `hyper-util` has no such bound.
+/// A pool connects only if the caller's runtime has no idle connection, so a runtime never has more
+/// connections than it had concurrent requests. The pool of `hyper-util` has no such bound.
 pub(super) struct Pool {
     pub(super) transport: Arc<Transport>,
     host: Arc<Host>,
@@ -34,6 +35,8 @@ struct Idle {
     connection: Connection,
     since: Moment,
     process_id: u32,
+    /// The runtime that drives the connection. No other runtime can tell whether it still runs.
+    runtime: runtime::Id,
 }
 
 impl Pool {
@@ -115,21 +118,26 @@ impl Pool {
 
     fn put(&self, connection: Connection) {
         let mut idle = self.idle.lock();
-        if idle.len() < IDLE_MAX {
-            idle.push(Idle {
-                connection,
-                since: Moment::now(),
-                process_id: std::process::id(),
-            });
+        if idle.len() == IDLE_MAX {
+            idle.remove(0);
         }
+        idle.push(Idle {
+            connection,
+            since: Moment::now(),
+            process_id: std::process::id(),
+            runtime: Handle::current().id(),
+        });
     }
 
     fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle();
-        if Moment::now().since(idle.last()?.since) > IDLE_TIME_MAX {
-            idle.clear();
+        let runtime = Handle::current().id();
+        let newest = idle.iter().rposition(|idle| idle.runtime == runtime)?;
+        if Moment::now().since(idle[newest].since) > IDLE_TIME_MAX {
+            idle.drain(..=newest);
+            return None;
         }
-        idle.pop().map(|idle| idle.connection)
+        Some(idle.remove(newest).connection)
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {

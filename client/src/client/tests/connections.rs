@@ -1,5 +1,7 @@
 //! The reuse of connections.
 
+use tokio::runtime::{Builder, Runtime};
+
 use super::batch_node::until;
 use super::*;
 
@@ -42,4 +44,19 @@ async fn a_cancelled_call_still_connects() {
     }
     until(|| *node.connections.lock().unwrap() == 1).await;
     assert!(node.seen().is_empty());
+}
+
+#[test]
+fn a_call_does_not_use_the_connection_of_an_idle_runtime() {
+    let server = Runtime::new().unwrap();
+    let steps = (0..4).map(|_| Step::Answer(200, RELEASED)).collect();
+    let node = server.block_on(Node::new(steps));
+    let mut client = client(&[&node]).with_response_timeout(Duration::MAX);
+    // A hedge would hide the fault.
+    client.nodes.hedge_renewal_after = Some(Duration::from_hours(1));
+    let runtimes = [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
+    for runtime in runtimes.iter().cycle().take(4) {
+        runtime.block_on(client.release("k", "u")).unwrap();
+    }
+    assert_eq!(*node.connections.lock().unwrap(), 2);
 }
