@@ -11,6 +11,7 @@ mod majority;
 mod members;
 mod node_reads;
 mod options;
+mod probing;
 mod sessions;
 
 use std::collections::HashSet;
@@ -285,6 +286,7 @@ impl Client {
             self.nodes.check_timeout()?;
         }
         call.traceparent = call.traceparent.or_else(|| self.nodes.hook.traceparent());
+        let is_lock_operation = call.is_lock_operation();
         // On the heap, to keep the future of every caller small. So are the readiness probes below.
         let exchange = Box::pin(self.exchange(call, queued, limit));
         let mut reply = tokio::select! {
@@ -292,6 +294,9 @@ impl Client {
             () = self.until_closed(), if self.role != Role::Cleanup => return Err(Error::Closed),
             reply = exchange => reply?,
         };
+        if is_lock_operation {
+            self.seek_leader();
+        }
         reply.body = self.prefix.strip(reply.body);
         Ok(reply)
     }
@@ -303,7 +308,7 @@ impl Client {
         limit: Moment,
     ) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
-        self.nodes.measure();
+        self.seek_region();
         let is_creation = call.creates.is_some();
         if is_creation && self.fails_fast {
             Box::pin(majority::until_ready(&self.nodes)).await?;

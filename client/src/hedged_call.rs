@@ -34,6 +34,7 @@ pub(crate) struct HedgedCall<'a> {
     call: Call,
     /// The deadlines for waiting in the lock's queue, if the call is an acquire.
     queued: Option<QueuedAcquire>,
+    began: Moment,
     limit: Moment,
     in_flight: Vec<InFlight>,
     backoff: Backoff,
@@ -67,15 +68,17 @@ impl<'a> HedgedCall<'a> {
         queued: Option<QueuedAcquire>,
         limit: Moment,
     ) -> Self {
+        let began = Moment::now();
         Self {
             nodes,
             call,
             queued,
+            began,
             limit,
             in_flight: Vec::new(),
             backoff: Backoff::default(),
             retry_at: None,
-            not_before: Moment::now(),
+            not_before: began,
             tries: 0,
             may_be_applied: false,
             has_position: false,

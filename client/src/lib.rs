@@ -40,7 +40,8 @@
 //! it waits for the network, which ends time limits at once. In such a test, call
 //! `tokio::time::resume` first, or spawn the client's calls on a second runtime.
 //!
-//! The client connects to one of the given nodes, and to another when that one fails or is slow. It
+//! The client connects to one of the given nodes, and to another when that one fails or is slow.
+//! After 10 lock operations at a follower it moves to the leader, which saves a round trip. It
 //! retries during the wait of an acquire, and then for [3 s](Client::with_timeout).
 //! A retried operation keeps its uuid and its operation number (the
 //! `Evermind-Client` and `Evermind-Operation` headers), so the cluster applies it only once.
@@ -73,13 +74,13 @@ mod endpoint;
 mod error;
 mod hedged_call;
 mod holder;
-mod nearest;
 mod node;
 mod node_pool;
 mod operations;
 #[cfg(feature = "opentelemetry")]
 mod otel;
 mod prefix;
+mod prober;
 mod queued_acquire;
 mod reloaded;
 mod resolver;

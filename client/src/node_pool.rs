@@ -11,9 +11,9 @@ use tokio::sync::Semaphore;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::nearest::Nearest;
 use crate::node::Node;
 use crate::operations::{Counters, Operation, Pinned};
+use crate::prober::Prober;
 use crate::reloaded::Reloaded;
 use crate::route::Route;
 use crate::telemetry::Hook;
@@ -41,8 +41,7 @@ pub(crate) struct NodePool {
     pub(crate) shared: Arc<Shared>,
     pub(crate) route: Arc<Route>,
     pub(crate) transport: Arc<Transport>,
-    /// The latency prober. Set if the client prefers a region.
-    pub(crate) nearest: Option<Arc<Nearest>>,
+    pub(crate) prober: Arc<Prober>,
     pub(crate) hook: Hook,
     pub(crate) may_batch: bool,
     /// Set if all operations of this clone must have the same client id.
@@ -95,7 +94,7 @@ impl NodePool {
                 last_error: Mutex::default(),
                 moved: Mutex::default(),
             }),
-            nearest: None,
+            prober: Arc::default(),
             hook: Hook::default(),
             may_batch: true,
             pinned: None,
@@ -136,16 +135,15 @@ impl NodePool {
         }
     }
 
-    /// Starts a background latency probe, if the client prefers a region and a probe is due.
-    pub(crate) fn measure(&self) {
-        if let Some(nearest) = &self.nearest {
-            nearest.measure(&self.transport, self.endpoints(), &self.route);
-        }
+    /// Returns `true` if the client has left a busy node, and could not leave it again yet.
+    pub(crate) fn has_just_moved_on(&self) -> bool {
+        let moved = self.shared.moved.lock();
+        moved.is_some_and(|at| at.elapsed() < MOVE_EVERY)
     }
 
     /// Makes later calls start at this node, because it answered.
-    pub(crate) fn prefer(&self, node: &Arc<Node>, sent: Moment) {
-        self.route.prefer(node, sent);
+    pub(crate) fn prefer(&self, node: &Arc<Node>, began: Moment) {
+        self.route.prefer(node, began);
         self.set_last_error(None);
     }
 
@@ -154,7 +152,7 @@ impl NodePool {
     /// prefers a region.
     pub(crate) fn move_on(&self) {
         let mut moved = self.shared.moved.lock();
-        if self.nearest.is_none() && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY) {
+        if !self.prober.has_region() && moved.is_none_or(|at| at.elapsed() >= MOVE_EVERY) {
             *moved = Some(Instant::now());
             self.route.advance();
         }

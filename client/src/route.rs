@@ -22,7 +22,7 @@ struct Order {
     /// Each host with the number of its nodes in the ring.
     hosts: Vec<(Arc<Host>, usize)>,
     ring: Vec<Stop>,
-    /// The time of the last sort by latency, or of the last switch away from a busy node.
+    /// The time of the last sort by latency, or of the last switch to another node.
     sorted: Option<Moment>,
 }
 
@@ -37,6 +37,13 @@ impl Order {
         self.ring
             .iter()
             .position(|stop| Arc::ptr_eq(&stop.node, node))
+    }
+
+    /// Responses to calls that have already begun do not undo the switch.
+    fn switch_to(&mut self, position: usize) {
+        self.ring.rotate_left(position);
+        self.ring[0].slow_at = None;
+        self.sorted = Some(Moment::now());
     }
 }
 
@@ -65,6 +72,11 @@ impl Route {
         self.current().ring.len()
     }
 
+    pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
+        let node = |stop: &Stop| Arc::clone(&stop.node);
+        self.current().ring.iter().map(node).collect()
+    }
+
     /// Returns the best node of all.
     pub(crate) fn first(&self) -> Arc<Node> {
         self.next(|_| true).expect("a client has an endpoint")
@@ -78,13 +90,13 @@ impl Route {
         Some(Arc::clone(&best.node))
     }
 
-    /// Makes later calls start at `node`, which has answered a request from the time `sent`, unless
+    /// Makes later calls start at `node`, which has answered a call from the time `began`, unless
     /// the nodes were reordered since.
-    pub(crate) fn prefer(&self, node: &Arc<Node>, sent: Moment) {
+    pub(crate) fn prefer(&self, node: &Arc<Node>, began: Moment) {
         let mut order = self.order.lock();
         if let Some(at) = order.position(node) {
             order.ring[at].slow_at = None;
-            if order.sorted.is_none_or(|sorted| sorted < sent) {
+            if order.sorted.is_none_or(|sorted| sorted < began) {
                 order.ring.rotate_left(at);
             }
         }
@@ -112,19 +124,23 @@ impl Route {
         self.slowed.notified()
     }
 
-    /// Makes later calls start at the next node. Responses to requests that are already in flight
-    /// do not undo the switch.
+    /// Makes later calls start at the next node.
     pub(crate) fn advance(&self) {
-        let mut order = self.current();
-        order.ring.rotate_left(1);
-        order.ring[0].slow_at = None;
-        order.sorted = Some(Moment::now());
+        self.current().switch_to(1);
     }
 
-    /// Sorts the nodes by their endpoints, and clears their marks.
-    pub(crate) fn sort_by_key<K: Ord>(&self, key: impl Fn(&Endpoint) -> K) {
+    /// Makes later calls start at `node`.
+    pub(crate) fn start_at(&self, node: &Arc<Node>) {
+        let mut order = self.order.lock();
+        if let Some(at) = order.position(node) {
+            order.switch_to(at);
+        }
+    }
+
+    /// Sorts the nodes, and clears their marks.
+    pub(crate) fn sort_by_key<K: Ord>(&self, key: impl Fn(&Arc<Node>) -> K) {
         let mut order = self.current();
-        order.ring.sort_by_key(|stop| key(stop.node.endpoint()));
+        order.ring.sort_by_key(|stop| key(&stop.node));
         for stop in &mut order.ring {
             stop.slow_at = None;
         }

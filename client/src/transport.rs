@@ -10,10 +10,12 @@ pub(crate) mod reserved_names;
 pub(crate) mod secrets;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use evermind_protocol::CLUSTER_HEADER;
+use evermind_protocol::headers::{EVERMIND_PREFER, THIS_NODE};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, HOST, LOCATION, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -52,6 +54,7 @@ pub(crate) struct Transport {
     pub(crate) cluster: Arc<KnownCluster>,
     pub(crate) budget: Arc<Budget>,
     direct_places: Arc<Semaphore>,
+    follower_responses: Arc<AtomicU64>,
 }
 
 /// A response whose body is not read yet.
@@ -70,6 +73,7 @@ impl Transport {
             cluster: Arc::default(),
             budget: Arc::new(Budget::new()),
             direct_places: Arc::new(Semaphore::new(DIRECT_MAX)),
+            follower_responses: Arc::default(),
         }
     }
 
@@ -119,6 +123,11 @@ impl Transport {
         reply.status == 401 && self.authorization() != reply.secrets.authorization
     }
 
+    /// Returns the number of consecutive responses to lock operations without `Evermind-Prefer`.
+    pub(crate) fn follower_responses(&self) -> u64 {
+        self.follower_responses.load(Ordering::Relaxed)
+    }
+
     fn authorization(&self) -> Option<HeaderValue> {
         self.authorization.as_deref().map(Reloaded::get)
     }
@@ -161,8 +170,9 @@ impl Transport {
         connection: &mut Connection,
         call: &Call,
     ) -> Result<Head, TransportError> {
+        let authorization = call.authorization.clone().or_else(|| self.authorization());
         let secrets = Secrets {
-            authorization: call.authorization.clone().or_else(|| self.authorization()),
+            authorization: authorization.filter(|_| !call.is_anonymous),
             body: call.body.clone().filter(|_| call.path == "/api-key"),
         };
         let request = self.request(&connection.endpoint, call, &secrets)?;
@@ -176,6 +186,13 @@ impl Transport {
             }
         } else if !is_health_check {
             self.cluster.observe(response.headers());
+        }
+        if call.is_lock_operation() {
+            if is_from_leader(response.headers()) {
+                self.follower_responses.store(0, Ordering::Relaxed);
+            } else {
+                self.follower_responses.fetch_add(1, Ordering::Relaxed);
+            }
         }
         Ok(Head {
             response,
@@ -221,6 +238,12 @@ impl Transport {
             received: Moment::now(),
         })
     }
+}
+
+fn is_from_leader(headers: &HeaderMap) -> bool {
+    headers
+        .get(EVERMIND_PREFER)
+        .is_some_and(|value| value == THIS_NODE)
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {

@@ -9,8 +9,8 @@ use rustls::ClientConfig;
 
 use super::Client;
 use crate::error::Error;
-use crate::nearest::Nearest;
 use crate::prefix::Prefix;
+use crate::prober::Prober;
 use crate::reloaded::Reloaded;
 use crate::telemetry::{Hook, Telemetry};
 use crate::tls::{Trust, tls_config};
@@ -104,21 +104,22 @@ impl Client {
         self
     }
 
-    /// Makes the client start at the first endpoint. By default it starts at a random one.
+    /// Makes the client start at the first endpoint. By default it starts at a random one. Either
+    /// way, it moves to the leader after 10 lock operations.
     #[must_use]
     pub fn in_order(self) -> Self {
         self.nodes
             .route
-            .sort_by_key(|endpoint| self.nodes.index_of(endpoint));
+            .sort_by_key(|node| self.nodes.index_of(node.endpoint()));
         self
     }
 
-    /// Prefers the nodes whose `--region` matches, and among them the node with the lowest latency.
-    /// The client probes all endpoints in the background, on its first call and then once a minute
-    /// while in use. By default it uses a random node until that node fails.
+    /// Prefers the nodes whose `--region` matches: the leader if it is among them, or else the node
+    /// with the lowest latency. The client probes all endpoints in the background, on its first
+    /// call and then every 10 to 60 s while in use. By default it prefers the leader in any region.
     #[must_use]
     pub fn in_region(mut self, region: &str) -> Self {
-        self.nodes.nearest = Some(Arc::new(Nearest::new(region)));
+        self.nodes.prober = Arc::new(Prober::in_region(region));
         self
     }
 

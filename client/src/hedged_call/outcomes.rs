@@ -37,7 +37,7 @@ impl HedgedCall<'_> {
             Outcome::Queued => {
                 request.answered();
                 self.has_position = true;
-                self.nodes.prefer(&request.node, request.started());
+                self.nodes.prefer(&request.node, self.began);
                 self.send(Arc::clone(&request.node), Reason::Unbatched);
             }
             Outcome::Unbatched { may_be_applied } => {
@@ -52,7 +52,7 @@ impl HedgedCall<'_> {
 
     fn on_answer(&mut self, request: &InFlight, mut reply: Reply) -> Result<Option<Reply>, Error> {
         let transport = &self.nodes.transport;
-        self.nodes.prefer(&request.node, request.started());
+        self.nodes.prefer(&request.node, self.began);
         // A success is not read here: it may be a page of a thousand locks.
         if matches!(reply.status, 200..=299) {
             request.answered();

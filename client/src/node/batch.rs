@@ -103,6 +103,7 @@ impl Batch {
         self.entries.retain(|(entry, _)| !entry.caller.is_closed());
         let first = self.tickets().next().ok_or(TransportError::TimedOut)?;
         let mut call = codec::join(self.entries.iter().map(|(_, json)| json.as_slice()));
+        call.batch_op = first.call.batch_op;
         call.traceparent.clone_from(&first.call.traceparent);
         pool.send(connection, &call, timeout).await
     }

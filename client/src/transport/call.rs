@@ -31,7 +31,8 @@ pub(crate) struct Call {
     pub(crate) is_operation: bool,
     /// The client id and sequence number, by which the cluster deduplicates retries.
     pub(crate) operation: Option<Arc<Operation>>,
-    /// The type of the call in a batch. `None` if the call always needs its own request.
+    /// The type of the call in a batch. `None` if the call always needs its own request. A batch
+    /// has the type of its first operation.
     pub(crate) batch_op: Option<BatchOp>,
     pub(crate) lane: LaneKind,
     /// True if the body has no uuid. A clone of this process could then send the same request under
@@ -42,6 +43,8 @@ pub(crate) struct Call {
     /// The kind of object that the call creates. Set only if a retry would create a duplicate.
     pub(crate) creates: Option<&'static str>,
     pub(crate) authorization: Option<HeaderValue>,
+    /// True if the request carries no credentials.
+    pub(crate) is_anonymous: bool,
     pub(crate) traceparent: Option<HeaderValue>,
     /// True if the call asks about the node itself, whichever cluster that node belongs to.
     pub(crate) is_for_any_cluster: bool,
@@ -62,6 +65,7 @@ impl Call {
             may_hedge: true,
             creates: None,
             authorization: None,
+            is_anonymous: false,
             traceparent: None,
             is_for_any_cluster: false,
         }
@@ -88,6 +92,11 @@ impl Call {
 
     pub(crate) fn is_hedged(&self) -> bool {
         self.may_hedge && self.creates.is_none()
+    }
+
+    /// Keep-alives do not count: followers combine them, which relieves the leader.
+    pub(crate) fn is_lock_operation(&self) -> bool {
+        self.batch_op.is_some_and(|op| op != BatchOp::KeepAlive)
     }
 
     pub(crate) fn is_release(&self) -> bool {

@@ -14,7 +14,7 @@ use super::host::Host;
 use super::known_cluster::cluster_of;
 use super::reply::{Reply, TransportError};
 use super::secrets::Secrets;
-use super::{Transport, within};
+use super::{Transport, is_from_leader, within};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 
@@ -28,6 +28,7 @@ pub(crate) struct Download {
 
 pub(crate) struct Probe {
     pub(crate) region: String,
+    pub(crate) is_leader: bool,
     pub(crate) round_trip: Duration,
 }
 
@@ -72,18 +73,29 @@ impl Transport {
         within(timeout, begin).await
     }
 
-    /// Measures a node's latency and reads its region. `None` if the node is not ready.
-    pub(crate) async fn probe(&self, endpoint: &Endpoint, timeout: Duration) -> Option<Probe> {
-        let host = Host::new(endpoint.clone());
-        let (mut connection, timeout) = self.connect(&host, 0, timeout).await.ok()?;
-        let call = Call::get("/readyz");
+    /// Returns a node's region, role and latency. `None` if it is not ready, or in another cluster.
+    pub(crate) async fn probe(
+        &self,
+        host: &Host,
+        address_index: usize,
+        timeout: Duration,
+    ) -> Option<Probe> {
+        let (mut connection, timeout) = self.connect(host, address_index, timeout).await.ok()?;
+        let call = Call {
+            is_anonymous: true,
+            is_for_any_cluster: true,
+            ..Call::get("/readyz")
+        };
         let head = within(timeout, self.exchange(&mut connection, &call))
             .await
             .ok()?;
-        let region = head.response.headers().get("evermind-region");
+        let headers = head.response.headers();
+        let region = headers.get("evermind-region");
         let region = region.and_then(|region| region.to_str().ok());
-        (head.response.status() == StatusCode::OK).then(|| Probe {
+        let is_foreign = self.cluster.has_left(cluster_of(headers));
+        (head.response.status() == StatusCode::OK && !is_foreign).then(|| Probe {
             region: region.unwrap_or_default().to_owned(),
+            is_leader: is_from_leader(headers),
             round_trip: Moment::now().since(head.sent),
         })
     }
