@@ -63,6 +63,7 @@ pub struct Client {
     nodes: NodePool,
     fails_fast: bool,
     checks_reentry: bool,
+    releases_async: bool,
     prefix: Prefix,
     release_timeout: Option<Duration>,
     role: Role,

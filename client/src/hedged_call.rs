@@ -21,6 +21,7 @@ use crate::node::{Node, Progress, Ticket};
 use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
+use crate::time_limit;
 use crate::transport::{Call, LaneKind, Reply, TransportError};
 
 /// A call in progress. Dropping it cancels every request in flight.
@@ -101,7 +102,7 @@ impl<'a> HedgedCall<'a> {
                         return Ok(reply);
                     }
                 }
-                () = tokio::time::sleep(wake_at.left()) => self.on_timer()?,
+                () = time_limit::expiry(wake_at.left()) => self.on_timer()?,
                 () = route.slowed(), if is_unsent => self.leave_slow_node(),
             }
         }
@@ -151,6 +152,9 @@ impl<'a> HedgedCall<'a> {
             || (self.has_position && self.wait().is_some())
             || reason == Reason::Unbatched;
         let is_exempt = self.call.lane != LaneKind::Others || self.has_position;
+        if reason != Reason::First {
+            self.call.acceptances.clear();
+        }
         let ticket = Ticket {
             call: self.call.clone(),
             may_batch: nodes.may_batch && !is_single,

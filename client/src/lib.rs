@@ -32,9 +32,9 @@
 //! [`Client::close`] before the process exits, to wait for these releases.
 //!
 //! Several runtimes can share a client, and each uses its own connections. A runtime may be idle,
-//! as between calls of `block_on`, only while it has no lock, session or pending release. Concurrent
-//! calls from such runtimes also need [`Client::with_batching`] off, because one runtime sends the
-//! whole batch.
+//! as between calls of `block_on`, only while it has no lock, session or pending release. If
+//! such runtimes share a client, disable [`Client::with_async_release`], which leaves releases
+//! pending, and [`Client::with_batching`], with which one runtime sends the calls of another.
 //!
 //! Paused time (`tokio::time::pause`) is not supported: Tokio then skips to the next timer whenever
 //! it waits for the network, which ends time limits at once. In such a test, call
@@ -64,6 +64,7 @@
 //! A lost lock and an unconfirmed release are `tracing` warnings. [`Client::with_telemetry`] sets a
 //! hook for metrics and traces, and the feature `opentelemetry` adds the adapter `OpenTelemetry`.
 
+mod acceptance;
 mod attempt;
 mod backoff;
 mod budget;
@@ -87,6 +88,7 @@ mod resolver;
 mod response;
 mod route;
 mod telemetry;
+mod time_limit;
 mod timer;
 mod tls;
 mod transport;

@@ -8,6 +8,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use crate::acceptance::PendingReleases;
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) wait_slots: Semaphore,
     /// One permit for each release that may continue after its call.
     pub(crate) release_slots: Semaphore,
+    pub(crate) pending_releases: PendingReleases,
     last_error: Mutex<Option<String>>,
     moved: Mutex<Option<Instant>>,
 }
@@ -91,6 +93,7 @@ impl NodePool {
                 timer: Arc::default(),
                 wait_slots: Semaphore::new(wait_slots()),
                 release_slots: Semaphore::new(BACKGROUND_RELEASES_MAX),
+                pending_releases: PendingReleases::default(),
                 last_error: Mutex::default(),
                 moved: Mutex::default(),
             }),

@@ -1,5 +1,6 @@
 //! Opens a connection, sends one HTTP request on it, and reads the reply.
 
+mod accepted;
 mod call;
 mod connection;
 mod direct;
@@ -9,13 +10,14 @@ mod reply;
 pub(crate) mod reserved_names;
 pub(crate) mod secrets;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use evermind_protocol::CLUSTER_HEADER;
-use evermind_protocol::headers::{EVERMIND_PREFER, THIS_NODE};
+use evermind_protocol::headers::{EVERMIND_PREFER, PREFER, RESPOND_ASYNC, THIS_NODE};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, HOST, LOCATION, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -25,12 +27,14 @@ use tokio::sync::Semaphore;
 
 use self::known_cluster::KnownCluster;
 use self::secrets::Secrets;
+use crate::acceptance::Acceptance;
 use crate::budget::Budget;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
 use crate::reloaded::Reloaded;
 use crate::resolver::Resolver;
+use crate::time_limit;
 
 pub(crate) use call::{Call, LaneKind};
 pub(crate) use connection::Connection;
@@ -113,6 +117,10 @@ impl Transport {
     ) -> Result<Reply, TransportError> {
         let exchange = async {
             let head = self.exchange(connection, call).await?;
+            let response = &head.response;
+            if accepted::is_acceptance(response) && !self.cluster.is_foreign(response.headers()) {
+                call.acceptances.iter().for_each(Acceptance::mark_accepted);
+            }
             self.read(head, &connection.endpoint, call).await
         };
         within(timeout, exchange).await
@@ -151,6 +159,9 @@ impl Transport {
         }
         if let Some(id) = self.cluster.header().filter(|_| !call.is_for_any_cluster) {
             request = request.header(CLUSTER_HEADER, id);
+        }
+        if !call.acceptances.is_empty() {
+            request = request.header(PREFER, RESPOND_ASYNC);
         }
         if call.body.is_some() {
             request = request.header(CONTENT_TYPE, call.media_type);
@@ -225,13 +236,17 @@ impl Transport {
             let why = "the response is from another cluster";
             return Err(TransportError::Broken(why.to_owned()));
         }
+        let status = match head.status {
+            StatusCode::ACCEPTED if !call.acceptances.is_empty() => accepted::final_status(&body)?,
+            status => status.as_u16(),
+        };
         Ok(Reply {
-            status: head.status.as_u16(),
+            status,
             retry_after: retry_after(&head.headers),
             date: date(&head.headers),
             location: location(&head.headers).map(|target| secrets.redact(&target)),
             is_admin_route: call.path.starts_with("/admin/"),
-            body: secrets.redact_body(head.status.as_u16(), body),
+            body: secrets.redact_body(status, body),
             secrets,
             endpoint: endpoint.to_string(),
             sent,
@@ -263,6 +278,6 @@ async fn within<T>(
     timeout: Duration,
     request: impl Future<Output = Result<T, TransportError>>,
 ) -> Result<T, TransportError> {
-    let outcome = tokio::time::timeout(timeout, request).await;
+    let outcome = time_limit::within(timeout, pin!(request)).await;
     outcome.unwrap_or(Err(TransportError::TimedOut))
 }

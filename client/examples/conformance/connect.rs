@@ -24,6 +24,9 @@ pub(crate) fn client(connect: &Command) -> Result<Client, Error> {
     if let Some(is_enabled) = connect.reentry_check {
         client = client.with_reentry_check(is_enabled);
     }
+    if let Some(is_enabled) = connect.async_release {
+        client = client.with_async_release(is_enabled);
+    }
     let hook = Hook {
         id: connect.telemetry.then(|| connect.id.clone()),
         traceparent: connect.traceparent.clone(),

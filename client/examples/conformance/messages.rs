@@ -33,6 +33,7 @@ pub(crate) struct Command {
     pub(crate) spawned: bool,
     pub(crate) timeout: Option<u64>,
     pub(crate) reentry_check: Option<bool>,
+    pub(crate) async_release: Option<bool>,
     pub(crate) telemetry: bool,
     pub(crate) traceparent: Option<String>,
     pub(crate) of: String,

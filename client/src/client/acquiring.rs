@@ -6,6 +6,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Code, Grant, Wait};
 
 use super::{Client, Role, parse};
+use crate::acceptance::Acceptance;
 use crate::clock::Moment;
 use crate::error::Error;
 use crate::queued_acquire::QueuedAcquire;
@@ -35,13 +36,21 @@ impl Client {
         {
             *key = self.prefix.key(key);
         }
-        let wait = request.wait().duration_max();
-        let until = report.began.plus(wait);
-        let slot = (!wait.is_zero()).then(|| self.nodes.shared.wait_slots.try_acquire());
-        let grant = match slot {
-            Some(Err(_)) => Box::pin(self.wait_in_client(request, until)).await,
-            _ => self.wait_at_node(request, until).await,
-        };
+        let until = report.began.plus(request.wait().duration_max());
+        let releases = self
+            .nodes
+            .shared
+            .pending_releases
+            .accepted(request.all_keys());
+        let spare = (!releases.is_empty()).then(|| request.clone());
+        let mut grant = self.wait(request, until).await;
+        if let (Some(request), Err(error)) = (spare, &grant)
+            && matches!(error.code(), Some(Code::LockHeld | Code::WouldDeadlock))
+            && self.may_have_overtaken(&releases, until).await
+        {
+            let request = request.with_wait(Wait::lasting(until.left()));
+            grant = self.wait(request, until).await;
+        }
         let grant = grant.map_err(|error| error.about(keys));
         report.finish(
             grant
@@ -49,6 +58,32 @@ impl Client {
                 .map_or_else(AcquireOutcome::Failed, |_| AcquireOutcome::Granted),
         );
         grant
+    }
+
+    /// Waits for the client's own accepted releases, within the time limit of the acquire. Returns
+    /// `true` if they have ended, and the acquire may have been applied before one of them.
+    async fn may_have_overtaken(&self, releases: &[Acceptance], until: Moment) -> bool {
+        let all_ended = async {
+            let mut any = false;
+            for release in releases {
+                any |= release.may_be_overtaken().await;
+            }
+            any
+        };
+        tokio::select! {
+            any = all_ended => any,
+            () = tokio::time::sleep(until.plus(self.nodes.timeout).left()) => false,
+            () = self.until_closed() => false,
+        }
+    }
+
+    async fn wait(&self, request: AcquireRequest, until: Moment) -> Result<Response<Grant>, Error> {
+        let may_wait = !request.wait().duration_max().is_zero();
+        let slot = may_wait.then(|| self.nodes.shared.wait_slots.try_acquire());
+        match slot {
+            Some(Err(_)) => Box::pin(self.wait_in_client(request, until)).await,
+            _ => self.wait_at_node(request, until).await,
+        }
     }
 
     /// Waits for a slot. Polls meanwhile, because all slots may be waiting for other locks.

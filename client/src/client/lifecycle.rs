@@ -107,6 +107,7 @@ impl Client {
             role: Role::Caller,
             prefix: Prefix::default(),
             checks_reentry: true,
+            releases_async: true,
             release_timeout: None,
         })
     }

@@ -104,6 +104,19 @@ impl Client {
         self
     }
 
+    /// Lets [`Client::with_lock`] and [`Session::with_lock`](crate::Session::with_lock) return as
+    /// soon as the leader has checked and ordered the release (enabled by default). Otherwise they
+    /// wait for the commit, as [`LockGuard::release`](crate::LockGuard::release) always does.
+    ///
+    /// If the leader fails before the commit, other clients find the lock held until this client
+    /// has repeated the release in the background. [`Client::close`] waits for that. A refusal
+    /// after the call has returned is a warning in the log.
+    #[must_use]
+    pub fn with_async_release(mut self, is_enabled: bool) -> Self {
+        self.releases_async = is_enabled;
+        self
+    }
+
     /// Makes the client start at the first endpoint. By default it starts at a random one. Either
     /// way, it moves to the leader after 10 lock operations.
     #[must_use]

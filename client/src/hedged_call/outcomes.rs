@@ -57,6 +57,9 @@ impl HedgedCall<'_> {
         if matches!(reply.status, 200..=299) {
             request.answered();
             transport.budget.record_success();
+            for acceptance in &request.ticket.call.acceptances {
+                acceptance.mark_in_order();
+            }
             return Ok(Some(reply));
         }
         if self.call.authorization.is_none() && transport.has_newer_key(&reply) {

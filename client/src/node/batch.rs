@@ -105,6 +105,8 @@ impl Batch {
         let mut call = codec::join(self.entries.iter().map(|(_, json)| json.as_slice()));
         call.batch_op = first.call.batch_op;
         call.traceparent.clone_from(&first.call.traceparent);
+        let acceptances = self.tickets().flat_map(|ticket| &ticket.call.acceptances);
+        call.acceptances = acceptances.cloned().collect();
         pool.send(connection, &call, timeout).await
     }
 

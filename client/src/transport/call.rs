@@ -8,6 +8,7 @@ use evermind_protocol::BatchOp;
 use http::{HeaderValue, Method};
 use serde::Serialize;
 
+use crate::acceptance::Acceptance;
 use crate::operations::Operation;
 
 /// The kinds of calls that share no connections, so that they never wait for each other.
@@ -35,6 +36,8 @@ pub(crate) struct Call {
     /// has the type of its first operation.
     pub(crate) batch_op: Option<BatchOp>,
     pub(crate) lane: LaneKind,
+    /// One entry for each release of the request that asks to be accepted before its commit.
+    pub(crate) acceptances: Vec<Acceptance>,
     /// True if the body has no uuid. A clone of this process could then send the same request under
     /// an existing client id, and would get the same result.
     pub(crate) needs_new_id: bool,
@@ -61,6 +64,7 @@ impl Call {
             operation: None,
             batch_op: None,
             lane: LaneKind::Others,
+            acceptances: Vec::new(),
             needs_new_id: false,
             may_hedge: true,
             creates: None,

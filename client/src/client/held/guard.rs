@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use super::holder::Holder;
 use super::lease::Lease;
 use super::monitor::Monitor;
+use super::release::ReleaseOptions;
 use crate::client::Client;
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
@@ -100,12 +101,11 @@ impl fmt::Debug for HeldLock {
 ///
 /// Dropping the guard releases the lock in the background. Before the runtime shuts down, call
 /// [`release`](Self::release) or [`Client::close`]; otherwise the lock is held until it expires.
-#[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard {
     lock: HeldLock,
-    /// Sends the delay of the release to the task. Dropping it releases without a delay.
-    release: Option<oneshot::Sender<Duration>>,
+    /// Sends the options of the release to the task. Dropping it releases with the defaults.
+    release: Option<oneshot::Sender<ReleaseOptions>>,
     task: JoinHandle<Result<(), Error>>,
 }
 
@@ -132,13 +132,13 @@ impl LockGuard {
         // On the heap, because each future that passes it on would have room for a copy.
         let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
-            let after = monitor.run(upkeep, released, closed).await;
-            let after = after.and_then(Result::ok).unwrap_or_default();
+            let options = monitor.run(upkeep, released, closed).await;
+            let options = options.and_then(Result::ok).unwrap_or_default();
             if uuid == Uuid::Adopted && !lease.was_given_up() {
                 holder.forget();
                 return Ok(());
             }
-            let outcome = holder.release(after).await;
+            let outcome = holder.release(options).await;
             // The cluster may have ended the lock since its last renewal.
             if let Err(error) = &outcome
                 && let Some(loss) = error.to_loss(key.as_deref())
@@ -174,18 +174,55 @@ impl LockGuard {
     /// # Errors
     ///
     /// The errors of [`LockGuard::release`].
-    pub async fn release_after(mut self, after: Duration) -> Result<(), Error> {
+    pub async fn release_after(self, after: Duration) -> Result<(), Error> {
+        self.release_with(ReleaseOptions {
+            after,
+            pending: None,
+        })
+        .await
+    }
+
+    /// Releases the lock of a scoped call. If the leader accepts the release, the guard's task
+    /// waits for the confirmation alone.
+    pub(super) async fn end_scope(self, client: &Client) -> Result<(), Error> {
+        let may_ask = client.releases_async && self.lock.lease.loss().is_none();
+        let keys = self.lock.keys.iter().map(|key| client.prefix.key(key));
+        let options = ReleaseOptions {
+            after: Duration::ZERO,
+            pending: may_ask.then(|| client.nodes.shared.pending_releases.add(keys.collect())),
+        };
+        self.release_with(options).await
+    }
+
+    async fn release_with(mut self, options: ReleaseOptions) -> Result<(), Error> {
         let earlier = self.lock.lease.loss();
         self.lock.lease.give_up(RELEASED);
+        let acceptance = options.acceptance();
         if let Some(release) = self.release.take() {
-            let _ = release.send(after);
+            let _ = release.send(options);
         }
-        let outcome = (&mut self.task).await.unwrap_or(Err(Error::Closed));
+        let accepted = async {
+            match acceptance {
+                Some(acceptance) => acceptance.accepted().await,
+                None => std::future::pending().await,
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = accepted => Ok(()),
+            outcome = &mut self.task => outcome.unwrap_or(Err(Error::Closed)),
+        };
         let key = self.lock.keys.first().map(String::as_str);
         match earlier.or_else(|| outcome.as_ref().err()?.to_loss(key)) {
             Some(loss) => Err(loss.into()),
             None => outcome,
         }
+    }
+}
+
+impl fmt::Debug for LockGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LockGuard").field(&self.lock).finish()
     }
 }
 

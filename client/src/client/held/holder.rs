@@ -6,7 +6,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Grant};
 use tokio::runtime::Handle;
 
-use super::release::{Persistence, Release, Target};
+use super::release::{Persistence, Release, ReleaseOptions, Target};
 use crate::client::Client;
 use crate::error::Error;
 use crate::operations::Pinned;
@@ -84,11 +84,11 @@ impl Holder {
     }
 
     /// Releases the lock: see [`Release::send`].
-    pub(super) async fn release(mut self, after: Duration) -> Result<(), Error> {
+    pub(super) async fn release(mut self, options: ReleaseOptions) -> Result<(), Error> {
         let Some(mut release) = self.release.take() else {
             return Ok(());
         };
-        release.after = after;
+        release.options = options;
         // The acquire was answered, and its client id may have been idle for too long since.
         release.client.nodes.pinned = None;
         Arc::new(release).send().await

@@ -70,7 +70,8 @@ impl Client {
     }
 
     /// Runs `routine` while holding a lock, and then releases the lock. A loss does not cancel the
-    /// routine, which should watch [`HeldLock::lost`].
+    /// routine, which should watch [`HeldLock::lost`]. The call returns as soon as the leader has
+    /// [accepted](Client::with_async_release) the release.
     ///
     /// # Errors
     ///
@@ -155,7 +156,7 @@ where
 {
     let lock = HeldLock::clone(&guard);
     let outcome = nested::under(client, request, lock.clone(), routine(lock)).await;
-    match (outcome, guard.release().await) {
+    match (outcome, guard.end_scope(client).await) {
         (Ok(_), Err(lost @ Error::Lost(_))) => Err(lost.into()),
         (outcome, _) => outcome,
     }

@@ -8,15 +8,17 @@ use std::time::Duration;
 use evermind_protocol::{Code, Released};
 use http::HeaderValue;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::lease::Lease;
 use super::renewal::RETRY_AFTER;
 use super::warning::warn;
+use crate::acceptance::{Acceptance, PendingRelease};
 use crate::client::{Client, Role, parse};
 use crate::clock::Moment;
 use crate::error::Error;
 use crate::telemetry::TelemetryEvent;
+use crate::time_limit::within;
 
 /// The time for which even the release of a very short lease is tried.
 const TRY_MIN: Duration = Duration::from_secs(2);
@@ -48,11 +50,25 @@ pub(in crate::client) enum Persistence {
     },
 }
 
+/// The holder's choices for the release of a lock.
+#[derive(Default)]
+pub(super) struct ReleaseOptions {
+    /// The time for which the lock stays closed.
+    pub(super) after: Duration,
+    /// Set if the leader may accept the release before its commit.
+    pub(super) pending: Option<PendingRelease>,
+}
+
+impl ReleaseOptions {
+    pub(super) fn acceptance(&self) -> Option<Acceptance> {
+        Some(self.pending.as_ref()?.acceptance.clone())
+    }
+}
+
 /// The release of a lock, or the close of a session.
 pub(super) struct Release {
     pub(super) client: Client,
-    /// The time for which the lock stays closed.
-    pub(super) after: Duration,
+    pub(super) options: ReleaseOptions,
     target: Target,
     persistence: Persistence,
     /// The holder's trace, which the task that sends the release does not inherit.
@@ -69,7 +85,7 @@ impl Release {
                 role: Role::Cleanup,
                 ..client.clone()
             },
-            after: Duration::ZERO,
+            options: ReleaseOptions::default(),
             target,
             persistence,
             traceparent: client.nodes.hook.traceparent(),
@@ -86,10 +102,11 @@ impl Release {
             Persistence::Lease(length) => length.max(TRY_MIN),
             Persistence::Session { .. } => Duration::MAX,
         });
-        let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until));
-        let (outcome, running) = match timeout(patience, &mut attempt).await {
-            Ok(outcome) => (outcome, None),
-            Err(_) => (Err(self.unconfirmed()), Some(attempt)),
+        let acceptance = self.options.acceptance();
+        let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until, acceptance));
+        let (outcome, running) = match within(patience, &mut attempt).await {
+            Some(outcome) => (outcome, None),
+            None => (Err(self.unconfirmed()), Some(attempt)),
         };
         self.warn(&outcome);
         if is_final(&outcome) || matches!(self.persistence, Persistence::None) {
@@ -100,11 +117,16 @@ impl Release {
         outcome
     }
 
-    async fn attempt(self: Arc<Self>, until: Moment) -> Result<(), Error> {
+    async fn attempt(
+        self: Arc<Self>,
+        until: Moment,
+        acceptance: Option<Acceptance>,
+    ) -> Result<(), Error> {
         let client = &self.client;
         match &self.target {
             Target::Lock { key, uuid } => {
-                let mut call = client.release_call(key, uuid, self.after);
+                let mut call = client.release_call(key, uuid, self.options.after);
+                call.acceptances.extend(acceptance);
                 call.traceparent.clone_from(&self.traceparent);
                 let released = parse::<Released>(client.send_until(call, None, until).await?);
                 released.map(drop).map_err(|error| error.about(&[key]))
@@ -136,7 +158,7 @@ impl Release {
             };
             while !is_final(&outcome) && until.left() > RETRY_AFTER {
                 sleep(RETRY_AFTER).await;
-                outcome = Arc::clone(self).attempt(until).await;
+                outcome = Arc::clone(self).attempt(until, None).await;
             }
             outcome
         };

@@ -178,3 +178,20 @@ async fn the_extension_of_a_late_grant_ends_with_the_time_limit() {
     let ended = tokio::time::timeout(Duration::from_secs(20), client.lock(&request));
     assert!(ended.await.is_ok());
 }
+
+#[tokio::test]
+async fn a_scoped_call_ends_at_the_acceptance_and_the_close_at_the_commit() {
+    let (commit, committed) = tokio::sync::oneshot::channel();
+    let node = Node::new(vec![Step::Answer(200, LONG_GRANT), Step::Accept(committed)]).await;
+    let mut client = client(&[&node]).with_prefix("p/");
+    client.nodes.hedge_renewal_after = Some(LONG);
+    let routine = async |_| Ok::<_, Error>(());
+    client.with_lock(&request(), routine).await.unwrap();
+    assert_eq!(node.seen()[1].header("prefer"), "respond-async");
+    let (pending, keys) = (&client.nodes.shared.pending_releases, ["p/k".to_owned()]);
+    let release = pending.accepted(&keys).remove(0);
+    drop(commit);
+    client.close().await;
+    assert!(pending.accepted(&keys).is_empty());
+    assert!(!release.may_be_overtaken().await);
+}

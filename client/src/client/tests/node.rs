@@ -26,6 +26,8 @@ pub(super) enum Step {
     Late(Duration, &'static str),
     /// Returns this status and body after this time.
     LateRefusal(Duration, u16, &'static str),
+    /// Accepts a release, and confirms it when the sender is dropped.
+    Accept(tokio::sync::oneshot::Receiver<()>),
     /// Redirects to this address.
     Redirect(&'static str),
 }
@@ -146,6 +148,15 @@ async fn converse(
             Some(Step::LateRefusal(after, status, body)) => {
                 tokio::time::sleep(after).await;
                 (status, String::new(), body)
+            }
+            Some(Step::Accept(committed)) => {
+                let head = "HTTP/1.1 202 X\r\npreference-applied: respond-async\r\n\
+                            transfer-encoding: chunked\r\n\r\n";
+                stream.write_all(head.as_bytes()).await.unwrap();
+                let _ = committed.await;
+                let body = format!("{:x}\r\n{RELEASED}\r\n0\r\n\r\n", RELEASED.len());
+                stream.write_all(body.as_bytes()).await.unwrap();
+                continue;
             }
             Some(Step::Redirect(to)) => (307, format!("location: {to}\r\n"), ""),
             Some(Step::Close) | None => return,
