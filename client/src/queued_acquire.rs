@@ -52,6 +52,7 @@ pub(crate) struct QueuedAcquire {
     request_max: Duration,
     candidate_every: Option<Duration>,
     may_wait: bool,
+    was_cut: bool,
     /// True if the hold-off refused the latest request. The next one waits only for the time left.
     is_held_off: bool,
 }
@@ -68,6 +69,7 @@ impl QueuedAcquire {
             request_max: REQUEST_MAX,
             candidate_every: None,
             may_wait: !wait.is_zero(),
+            was_cut: false,
             is_held_off: false,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
@@ -176,7 +178,12 @@ impl QueuedAcquire {
 
     /// Lowers the request timeout after a request was cut off, probably by a proxy. `age` is the
     /// time for which that request had been open.
-    pub(crate) fn shorten_requests(&mut self, age: Duration) {
+    pub(crate) fn on_cut(&mut self, age: Duration, endpoints: usize) {
+        // One cut may be a leader that has failed. If all its waiters then sent more requests, they
+        // would overload the remaining nodes.
+        if !std::mem::replace(&mut self.was_cut, true) && endpoints > 1 {
+            return;
+        }
         let shorter = (self.request_max / 2).min(age * 3 / 4);
         self.request_max = shorter.max(REQUEST_MAX_MIN);
     }
@@ -283,10 +290,12 @@ mod tests {
         assert_eq!(wait.timeout(now, s(12)), s(25));
         assert!(wait.replace_after(1) < s(25) && wait.replace_after(1) >= s(23));
         assert!(wait.replace_after(3) * 2 < s(25));
-        wait.shorten_requests(s(10));
+        wait.on_cut(s(10), 3);
+        assert_eq!(wait.timeout(now, s(12)), s(25), "a node may have failed");
+        wait.on_cut(s(10), 3);
         assert_eq!(wait.timeout(now, s(12)), s(15) / 2);
         for _ in 0..5 {
-            wait.shorten_requests(s(1));
+            wait.on_cut(s(1), 3);
         }
         assert_eq!(wait.timeout(now, s(12)), REQUEST_MAX_MIN);
         assert!(

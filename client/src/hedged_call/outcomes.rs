@@ -156,7 +156,9 @@ impl HedgedCall<'_> {
             if request.ticket.is_waiting() && age >= QUEUED_MIN {
                 self.has_position = true;
                 if failure.was_cut {
-                    queued.shorten_requests(age);
+                    if failure.error.code() != Some(&Code::Stopping) {
+                        queued.on_cut(age, self.nodes.route.len());
+                    }
                     self.backoff.reset();
                 }
             }
