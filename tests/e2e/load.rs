@@ -4,5 +4,5 @@ mod disk_use;
 mod hostile_streams;
 mod hostile_tenant;
 mod idle;
-mod masses;
+pub(crate) mod masses;
 mod soak;

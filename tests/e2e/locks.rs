@@ -1,5 +1,6 @@
 //! Lock semantics on a real cluster: queues, sessions, shared locks and disconnects.
 
+mod at_the_leader;
 mod deadlocks;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
