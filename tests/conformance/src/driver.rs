@@ -10,6 +10,8 @@ use std::thread;
 
 use anyhow::{Context, Result};
 use evermind_harness::process::stripped;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::journal::{FILLER, Journal, Log};
@@ -72,6 +74,10 @@ impl Driver {
 
     pub(crate) fn close_stdin(&mut self) {
         self.child.stdin = None;
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(Pid::from_raw(self.child.id().try_into()?), signal)?)
     }
 
     /// Returns the exit status, or `None` while the driver runs.

@@ -30,6 +30,14 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
             "a key is in the path {path}"
         );
         ensure!(path != "/v1/batch", "a batch is malformed");
+        ensure!(
+            path == "/lock/release" || request["prefer"].is_null(),
+            "{path} has a Prefer header"
+        );
+        ensure!(
+            path != "/readyz" || request["authorization"].is_null(),
+            "a probe has credentials"
+        );
         if path == "/v1/sessions" {
             secrets.extend(request["response"]["id"].as_str());
         } else if !path.starts_with("/lock/") {

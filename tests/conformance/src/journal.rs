@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 const ENTRIES_SHOWN: usize = 25;
 /// The characters of each entry that a failure shows.
 const ENTRY_CHARS_MAX: usize = 420;
+/// The fields of a request that a failure shows.
+const FIELDS_SHOWN: &str =
+    "op request endpoint cluster header prefer rule status accepted answered closed body response";
 
 /// The key of a call that only fills a lane, and the start of its id. Its request is recorded with
 /// this path and without its other fields. Its result is not recorded.
@@ -75,12 +78,10 @@ impl Journal {
         entries.sort_by(|a, b| at(a).total_cmp(&at(b)));
         let line = |entry: &Value| {
             let text = match entry["target"].as_str() {
-                Some(target) => {
-                    "op request endpoint cluster header rule status answered closed body response"
-                        .split(' ')
-                        .filter_map(|field| Some(format!(" {field}={}", entry.get(field)?)))
-                        .fold(target.to_owned(), |text, field| text + &field)
-                }
+                Some(target) => FIELDS_SHOWN
+                    .split(' ')
+                    .filter_map(|field| Some(format!(" {field}={}", entry.get(field)?)))
+                    .fold(target.to_owned(), |text, field| text + &field),
                 None => format!("driver: {entry}"),
             };
             format!("{:8.0} {text:.ENTRY_CHARS_MAX$}", at(entry))

@@ -10,6 +10,7 @@ use evermind_harness::TestCluster;
 use evermind_harness::client::Client;
 use evermind_harness::http::Request;
 use evermind_harness::licence::Licence;
+use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -195,10 +196,15 @@ impl Run<'_> {
                 ensure!(self.driver.stderr().contains(&text), "it is not on stderr");
                 Ok(())
             })?,
+            Simple::NeverWarned(text) => {
+                ensure!(!self.driver.stderr().contains(&text), "it is on stderr");
+            }
             Simple::Clock(offset_seconds) => self.driver.set_clock(offset_seconds)?,
             Simple::OpenRequests(Fault::Cut) => self.proxy.cut(),
             Simple::OpenRequests(Fault::Freeze) => self.proxy.freeze(),
             Simple::Driver(Process::CloseStdin) => self.driver.close_stdin(),
+            Simple::Driver(Process::Freeze) => self.driver.signal(Signal::SIGSTOP)?,
+            Simple::Driver(Process::Resume) => self.driver.signal(Signal::SIGCONT)?,
             Simple::Driver(Process::Runs) => ensure!(self.driver.status().is_none(), "it exited"),
             Simple::Driver(Process::Exits) => {
                 let status = retry(None, || self.driver.status().context("it still runs"))?;

@@ -95,6 +95,7 @@ pub(crate) enum Simple {
     Lift(String),
     Write(String),
     Warns(String),
+    NeverWarned(String),
     Clock(i64),
     OpenRequests(Fault),
     Driver(Process),
@@ -111,6 +112,8 @@ pub(crate) enum Fault {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Process {
     CloseStdin,
+    Freeze,
+    Resume,
     Runs,
     Exits,
 }

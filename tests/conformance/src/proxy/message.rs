@@ -1,5 +1,6 @@
 //! HTTP/1.1 messages, as far as the proxy needs them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
@@ -19,6 +20,9 @@ const BATCH_OPS: [(&str, &str); 4] = [
 
 const CLUSTER: &str = "evermind-cluster";
 const ANCESTORS: &str = "evermind-ancestors";
+const TRANSFER_ENCODING: &str = "transfer-encoding";
+pub(super) const PREFER: &str = "prefer";
+pub(super) const EVERMIND_PREFER: &str = "evermind-prefer";
 
 /// A request or a response.
 #[derive(Clone)]
@@ -46,6 +50,39 @@ impl Message {
         Ok(message)
     }
 
+    /// Reads a chunked body to its end. The message is then no longer a stream.
+    pub(super) async fn read_chunks(
+        &mut self,
+        from: &mut (impl AsyncBufRead + Unpin),
+    ) -> Result<()> {
+        self.set_header(TRANSFER_ENCODING, None);
+        loop {
+            let mut chunk = vec![0; usize::from_str_radix(&read_line(from).await?, 16)?];
+            from.read_exact(&mut chunk).await?;
+            read_line(from).await?;
+            if chunk.is_empty() {
+                return Ok(());
+            }
+            self.body.extend(chunk);
+        }
+    }
+
+    /// Returns the head of a 202. `headers` replace its `Preference-Applied`.
+    pub(super) fn accepted(headers: Option<BTreeMap<String, String>>) -> Self {
+        let mut head = Self {
+            line: "HTTP/1.1 202 Injected".to_owned(),
+            headers: Vec::new(),
+            body: Vec::new(),
+        };
+        head.set_header("content-type", Some("application/json"));
+        head.set_header(TRANSFER_ENCODING, Some("chunked"));
+        match headers {
+            Some(headers) => head.headers.extend(headers),
+            None => head.set_header("preference-applied", Some("respond-async")),
+        }
+        head
+    }
+
     pub(super) fn of_reply(reply: &Reply) -> Self {
         let (status, body) = (reply.status, reply.text());
         let kind = if body.starts_with(['{', '[']) {
@@ -71,9 +108,17 @@ impl Message {
         }
     }
 
-    fn header(&self, name: &str) -> Option<&str> {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|header| header.0 == name);
         found.map(|header| header.1.as_str())
+    }
+
+    /// Replaces a header. `None` removes it.
+    pub(super) fn set_header(&mut self, name: &str, value: Option<&str>) {
+        self.headers.retain(|header| header.0 != name);
+        if let Some(value) = value {
+            self.headers.push((name.to_owned(), value.to_owned()));
+        }
     }
 
     /// Returns the id of the cluster that a request names.
@@ -83,10 +128,7 @@ impl Message {
 
     /// Replaces the `Evermind-Cluster` header. `-` removes it.
     pub(super) fn set_cluster(&mut self, value: &str) {
-        self.headers.retain(|(name, _)| name != CLUSTER);
-        if value != "-" {
-            self.headers.push((CLUSTER.to_owned(), value.to_owned()));
-        }
+        self.set_header(CLUSTER, (value != "-").then_some(value));
     }
 
     /// Adds the `Evermind-Ancestors` header, unless `ids` is empty.
@@ -106,7 +148,7 @@ impl Message {
     }
 
     pub(super) fn is_stream(&self) -> bool {
-        self.header("transfer-encoding").is_some()
+        self.header(TRANSFER_ENCODING).is_some()
     }
 
     /// Returns the body, or null if it is not JSON.
@@ -137,6 +179,19 @@ impl Message {
         [head.as_bytes(), b"\r\n", &self.body].concat()
     }
 
+    /// Serializes only the body, in the chunked encoding. Like any proxy, it may split the body.
+    pub(super) fn chunks(&self) -> Vec<u8> {
+        let (first, second) = self.body.split_at(self.body.len() / 2);
+        let mut bytes = Vec::new();
+        for chunk in [first, second].into_iter().filter(|half| !half.is_empty()) {
+            bytes.extend(format!("{:x}\r\n", chunk.len()).bytes());
+            bytes.extend(chunk);
+            bytes.extend(b"\r\n");
+        }
+        bytes.extend(b"0\r\n\r\n");
+        bytes
+    }
+
     /// Returns the journal entries of a request: one, or one for each operation of a batch. An
     /// operation has the `path` of its single request. A malformed batch keeps its own path.
     pub(super) fn entries(&self, endpoint: usize) -> Vec<Value> {
@@ -154,7 +209,7 @@ impl Message {
             let entry = json!({
                 "endpoint": endpoint, "target": target, "path": path, "query": query,
                 "body": body, "batched": batched, "cluster": self.cluster(),
-                "authorization": self.header("authorization"),
+                "authorization": self.header("authorization"), "prefer": self.header(PREFER),
                 "traceparent": self.header("traceparent"), "userAgent": self.header("user-agent"),
             });
             with_number(entry, number)

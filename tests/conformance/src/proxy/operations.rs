@@ -68,6 +68,7 @@ impl Operations {
             delay_request: rules().map(|rule| rule.delay_request).max().unwrap_or(0),
             delay_response: rules().map(|rule| rule.delay_response).max().unwrap_or(0),
             cut_after: rules().filter_map(|rule| rule.cut_after).min(),
+            accept: rules().any(|rule| rule.accept),
             ..rules().min_by_key(stage).cloned().unwrap_or_default()
         }
     }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::expression::plain;
 
 /// A fault for the requests that match `when`. Each operation of a batch counts as a request. The
-/// default rule forwards a request unchanged.
+/// default rule injects no fault.
 #[derive(Deserialize, Clone, Default)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Rule {
@@ -19,10 +19,10 @@ pub(crate) struct Rule {
     pub(crate) times: Option<u32>,
     /// The delay before the request is handled, in ms.
     pub(crate) delay_request: u64,
-    /// The delay between the node's response and its delivery, in ms.
+    /// The delay before the response is delivered or dropped, in ms.
     pub(crate) delay_response: u64,
     pub(crate) then: Option<Action>,
-    /// A response of the proxy. Without an action, the node does not get the request.
+    /// A response of the proxy. The node gets the request only with `DropResponse`.
     pub(crate) reply: Option<Reply>,
     /// Fields to set in the node's JSON response.
     pub(crate) patch: Map<String, Value>,
@@ -33,6 +33,24 @@ pub(crate) struct Rule {
     pub(crate) cluster: Option<String>,
     /// The ids of the clusters that `cluster` has succeeded.
     pub(crate) ancestors: Vec<String>,
+    pub(crate) role: Role,
+    /// Sends the head of a 202 if the request has `Prefer`. The rule's fault then hits the body.
+    pub(crate) accept: bool,
+    /// The headers of that 202. Default: `Preference-Applied`.
+    pub(crate) accept_headers: Option<BTreeMap<String, String>>,
+}
+
+/// The role that an endpoint shows. Only `Real` depends on which node leads.
+#[derive(Deserialize, Clone, Copy, Default, PartialEq)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Role {
+    /// Adds `Evermind-Prefer`, so the client stays. The node does not get `Prefer`.
+    #[default]
+    Leader,
+    /// Removes `Evermind-Prefer`. The node does not get `Prefer`.
+    Follower,
+    /// Passes on both headers.
+    Real,
 }
 
 #[derive(Deserialize, Clone, Copy, PartialEq)]
@@ -46,7 +64,7 @@ pub(crate) enum Action {
     Hang,
     /// Acts as a node at which the lock is held: answers `queued` in a batch, and otherwise hangs.
     Queue,
-    /// Holds the node's response back until the rule is lifted.
+    /// Holds the node's response, or the reply, back until the rule is lifted.
     Buffer,
 }
 
@@ -67,6 +85,14 @@ pub(crate) struct Reply {
 }
 
 impl Rule {
+    pub(super) fn reaches_node(&self) -> bool {
+        match self.then {
+            Some(Action::DropRequest | Action::Hang | Action::Queue) => false,
+            Some(Action::DropResponse) => true,
+            Some(Action::Buffer) | None => self.reply.is_none(),
+        }
+    }
+
     /// Returns the refusal of a request that names the cluster `named`, if the rule acts as another.
     pub(super) fn wrong_cluster(&self, named: Option<&str>) -> Option<Reply> {
         let (own, _) = self.cluster.as_ref()?.split_once('/')?;
