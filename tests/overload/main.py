@@ -53,10 +53,8 @@ def measure(stack, directory, command, scenario, arguments):
     load = Load(stack, command, environment, stack.enter_context(open(directory / "worker.log", "ab")))
 
     # The worst nodes to lose are the one that the client uses, and the next in its list.
-    used = cluster.busiest_node()
+    used = cluster.leader_in_use()
     paused = [(used + offset) % size for offset in range(hanging)]
-    if scenario == "two-hang":
-        cluster.make_leader(used)
     cluster.send_signal(signal.SIGSTOP, paused)
     load.start_callers()
     load.observe(STALL_S)

@@ -5,6 +5,7 @@ import random
 import re
 import signal
 import ssl
+import time
 import urllib.parse
 import urllib.request
 
@@ -13,6 +14,8 @@ from support import output, start, until
 
 HTTP_PORT = 7600
 PEER_PORT = 7610
+RENEWALS = 'evermind_http_requests_total{operation="extend",outcome="ok"}'
+SAMPLE_S = 0.5
 
 
 class TlsCluster:
@@ -48,15 +51,17 @@ class TlsCluster:
         for node in nodes:
             self._processes[node].send_signal(number)
 
-    def busiest_node(self):
-        """Returns the node that has answered the most acquires."""
-        series = 'evermind_http_requests_total{operation="acquire",outcome="ok"}'
-        return max(range(len(self._hosts)), key=lambda node: self._metric(node, series))
+    def leader_in_use(self):
+        """Waits until only the leader gets renewals, and returns it. A client at a follower is about to move."""
+        nodes = range(len(self._hosts))
 
-    def make_leader(self, node):
-        if not self._metric(node, "evermind_is_leader"):
-            self._command("cluster", "transfer-leader", self._hosts[node])
-        until(f"node {node} is the leader", lambda: self._metric(node, "evermind_is_leader"))
+        def sample():
+            before = [self._metric(node, RENEWALS) for node in nodes]
+            time.sleep(SAMPLE_S)
+            used = [node for node in nodes if self._metric(node, RENEWALS) > before[node]]
+            return used if len(used) == 1 and self._metric(used[0], "evermind_is_leader") else None
+
+        return until("the client renews its locks at the leader", sample)[0]
 
     def count_locks(self, node, prefix):
         """Returns the number of held locks whose keys start with `prefix`."""
