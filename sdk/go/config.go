@@ -28,7 +28,7 @@ type Config struct {
 	// ignored if APIKey is set. The default is $EVERMIND_API_KEY_FILE, unless $EVERMIND_API_KEY is set.
 	APIKeyFile string
 	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port. The client
-	// starts at a random node and stays with a node that responds. The default is the comma-separated
+	// starts at a random node, and moves to the leader if it is listed. The default is the comma-separated
 	// $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". HTTP_PROXY is ignored. Each address
 	// of a name counts as a node, up to 16.
 	Endpoints []string

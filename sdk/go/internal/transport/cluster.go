@@ -40,3 +40,10 @@ func (c *cluster) admit(response *http.Response) bool {
 	}
 	return true
 }
+
+// isOther returns true if a response names a cluster other than the known cluster. It adopts none.
+func (c *cluster) isOther(response *http.Response) bool {
+	id, _, _ := strings.Cut(response.Header.Get("Evermind-Cluster"), "/")
+	known := c.name()
+	return id != "" && known != "" && id != known
+}

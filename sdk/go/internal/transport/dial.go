@@ -42,6 +42,13 @@ func (l *lane) newPool() *http.Transport {
 	return pool
 }
 
+func (l *lane) roundTripper() http.RoundTripper {
+	if custom := l.t.config.RoundTripper; custom != nil {
+		return custom
+	}
+	return l.pool
+}
+
 // PrepareRenewals connects the lane for renewals in the background, unless it was used recently. In
 // a process with many busy goroutines a handshake takes seconds, which a renewal does not have.
 func (t *Transport) PrepareRenewals() {
@@ -57,13 +64,7 @@ func (t *Transport) PrepareRenewals() {
 		ctx, cancel := context.WithTimeout(t.accepting, dialMax)
 		defer cancel()
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{ConnectStart: func(_, _ string) { cancel() }})
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, l.node.endpoint.url+"/readyz", nil)
-		if err != nil {
-			return
-		}
-		if response, err := l.pool.RoundTrip(request); err == nil {
-			response.Body.Close()
-		}
+		_, _ = l.checkReadiness(ctx)
 	})
 }
 

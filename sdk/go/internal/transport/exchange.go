@@ -14,16 +14,17 @@ import (
 // The largest response body in bytes. The server's pages and batches have about 1 MiB.
 const responseMax = 16 << 20
 
-// exchange sends the request, and returns a reply for each attempt. It reads only fields that do
-// not change, and so needs no mutex.
-func (f *flight) exchange() []Reply {
+// exchange sends the request, and returns the response or nil, and a reply for each attempt. It
+// reads only fields that do not change, and so needs no mutex.
+func (f *flight) exchange() (*http.Response, []Reply) {
 	config, endpoint := &f.lane.t.config, f.lane.node.endpoint.url
 	retried := slices.IndexFunc(f.attempts, func(a *attempt) bool { return a.reason != nil })
 	if retried >= 0 && config.OnRetry != nil {
 		config.OnRetry(f.attempts[retried].call.ctx, endpoint, f.attempts[retried].reason)
 	}
 	apiKey := config.APIKey.Get()
-	replies := f.parse(f.roundTrip(apiKey))
+	response, body, err := f.roundTrip(apiKey)
+	replies := f.parse(response, body, err)
 	isUnauthorized := func(r Reply) bool { return r.Status == http.StatusUnauthorized }
 	hasNewKey := slices.ContainsFunc(replies, isUnauthorized) && config.APIKey.Reload() != apiKey
 	for i := range replies {
@@ -32,7 +33,7 @@ func (f *flight) exchange() []Reply {
 			replies[i].repeat = keyChanged
 		}
 	}
-	return replies
+	return response, replies
 }
 
 func (f *flight) parse(response *http.Response, body []byte, err error) []Reply {
@@ -101,11 +102,7 @@ func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
 	if f.lane.needsNewConn.Swap(false) {
 		f.lane.pool.CloseIdleConnections()
 	}
-	sender := f.lane.t.config.RoundTripper
-	if sender == nil {
-		sender = f.lane.pool
-	}
-	response, err := sender.RoundTrip(request)
+	response, err := f.lane.roundTripper().RoundTrip(request)
 	if err != nil {
 		return nil, nil, err
 	}

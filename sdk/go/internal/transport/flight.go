@@ -123,13 +123,16 @@ func (f *flight) run() {
 	if f.lane.kind == renewals { // The request can outlive its calls.
 		defer context.AfterFunc(t.accepting, f.cancel)()
 	}
-	replies := f.exchange()
+	response, replies := f.exchange()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f.ended = true
 	f.timer.Stop()
 	f.lane.flights--
 	f.judgeNode(replies)
+	if first := f.attempts[0].call; response != nil && first.batchOp != "" && first.Path != KeepAlive {
+		t.seekLeader(f.lane.node, response)
+	}
 	f.callers.Add(1) // Until all replies are delivered.
 	defer f.callers.Done()
 	if f.isBatch && f.lane.kind != renewals {

@@ -56,6 +56,9 @@ type Transport struct {
 	current  *node // The node for new calls, unless it is slow.
 	nextMove time.Duration
 	budget   budget
+
+	unpreferred int // The consecutive responses to lock operations without the leader's header.
+	nextProbe   time.Duration
 }
 
 // New returns a transport without connecting.
