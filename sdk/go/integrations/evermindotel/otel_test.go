@@ -31,6 +31,7 @@ func TestAcquiresAreSpansOfTheCaller(t *testing.T) {
 		_, err := client.Lock(ctx, "k", evermind.WithWait(wait))
 		return err
 	})
+	client.Close() // Waits for the confirmation of the release.
 	caller.End()
 	spans, ids := recorder.Ended(), caller.SpanContext()
 	if !errors.Is(err, evermind.ErrNotAcquired) || len(spans) != 3 {
