@@ -28,16 +28,28 @@ func (c *Client) Acquire(ctx context.Context, key string, options ...Option) (Gr
 	return g, err
 }
 
-// acquire waits at the server, or in the client if there is no wait slot.
-func (c *Client) acquire(ctx context.Context, t *terms) (g Grant, err error) {
+// acquire tries a second time if the client's own accepted release may have caused a refusal.
+func (c *Client) acquire(ctx context.Context, t *terms) (Grant, error) {
 	c.tasks.Enter() // Closing the client waits for the clean-up.
 	defer c.tasks.Leave()
-	if t.wait == 0 {
-		return c.sendAcquire(ctx, t, 0, c.timeout)
+	waitsUntil := clock.Mono() + min(t.wait, clock.Never)
+	expires := waitsUntil + c.timeout
+	releases := c.asyncReleases.accepted(t.keys)
+	g, err := c.awaitGrant(ctx, t, t.wait, expires)
+	if c.awaitOvertaken(ctx, releases, err, expires) {
+		return c.awaitGrant(ctx, t, max(0, waitsUntil-clock.Mono()), expires)
 	}
-	expires := clock.Mono() + min(t.wait, clock.Never) + c.timeout
+	return g, err
+}
+
+// awaitGrant waits at the server, or in the client if there is no wait slot. It fails at the monotonic
+// time expires.
+func (c *Client) awaitGrant(ctx context.Context, t *terms, wait, expires time.Duration) (g Grant, err error) {
+	if wait == 0 {
+		return c.sendAcquire(ctx, t, 0, max(time.Nanosecond, expires-clock.Mono()))
+	}
 	keys := strings.Join(t.keys, "\n")
-	decided := c.waits.Wait(ctx, c.transport.Draining(), keys, t.wait, func(wait time.Duration) bool {
+	decided := c.waits.Wait(ctx, c.transport.Draining(), keys, wait, func(wait time.Duration) bool {
 		// A call without a slot also retries for all of its wait.
 		timeout := max(time.Nanosecond, expires-clock.Mono()-min(wait, clock.Never))
 		g, err = c.sendAcquire(ctx, t, wait, timeout)

@@ -40,6 +40,8 @@ type Client struct {
 	close         sync.Once
 
 	backgroundReleases atomic.Int32
+	releasesAsync      bool
+	asyncReleases      asyncReleases
 
 	mu       sync.Mutex
 	closed   bool
@@ -72,6 +74,9 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 		telemetry: &telemetry{hook: config.Hook, trace: config.TraceParent, logger: config.Logger},
 		locks:     map[*hold]struct{}{},
 		sessions:  map[*session]struct{}{},
+
+		releasesAsync: !config.DisableAsyncRelease,
+		asyncReleases: asyncReleases{byKey: map[string][]*asyncRelease{}},
 	}
 	c.transport, err = transport.New(transport.Config{
 		Endpoints:    config.endpoints(),

@@ -36,6 +36,11 @@ type Config struct {
 	// with [ErrUnavailable] or [ErrOutcomeUnknown]: 1 ms to 24 h. The default is 3 s. It includes
 	// retries, queueing in the client and connecting. It does not apply to renewals and watchers.
 	Timeout time.Duration
+	// DisableAsyncRelease makes [Client.Do] and [Session.Do] wait for the commit of their release, as
+	// [Lock.Unlock] does. By default they return when the leader has checked and ordered the release. If
+	// that leader then fails, other clients find the lock held until this client has repeated the
+	// release. A refusal after the return is logged as a warning.
+	DisableAsyncRelease bool
 	// CAFile is the path of the PEM certificates to trust instead of the system's. The default is
 	// $EVERMIND_CA_FILE. The file is read again when it changes. It is ignored if TLS has RootCAs.
 	CAFile string
@@ -57,6 +62,8 @@ type Config struct {
 	// Hook optionally gets an event for each acquire, loss, retry and release. Its context has the
 	// values of the caller's context, and may be done. Hook must be safe for concurrent use. It delays
 	// the acquire or release that it reports, but no renewal and no signal of a loss. A panic is logged.
+	// A release may be reported after [Client.Do] has returned, so do not pass Do a context that is then
+	// reused, such as a *gin.Context.
 	Hook func(context.Context, HookEvent)
 	// TraceParent optionally returns the W3C traceparent header for the context of a call, or "". It
 	// must not block. A batch carries the header of its first call.

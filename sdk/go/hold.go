@@ -26,7 +26,7 @@ type hold struct {
 	ended atomic.Bool // Lost, or its release has begun.
 	loss  atomic.Pointer[error]
 
-	unlock    sync.Once
+	unlocking sync.Once
 	unlockErr error
 	unlocked  chan struct{}
 }
@@ -108,7 +108,19 @@ func (h *hold) left() time.Duration {
 	return left
 }
 
-func (h *hold) release(ctx context.Context, after time.Duration) error {
+// unlock releases the lock once. If isAsync is true, it returns when the release is accepted.
+func (h *hold) unlock(ctx context.Context, after time.Duration, isAsync bool) error {
+	h.unlocking.Do(func() {
+		defer close(h.unlocked)
+		if ctx.Value(holdKey{h}) != nil {
+			ctx = context.WithoutCancel(ctx)
+		}
+		h.unlockErr = h.release(ctx, after, isAsync)
+	})
+	return h.unlockErr
+}
+
+func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (err error) {
 	c, s := h.client, h.session
 	if h.keeper != nil && !h.ended.Load() {
 		h.keeper.Check() // After a pause of the process, this may run before the timer.
@@ -129,7 +141,12 @@ func (h *hold) release(ctx context.Context, after time.Duration) error {
 			c.telemetry.emit(ctx, HookEvent{Kind: HookRelease, Key: h.grant.Key, Err: err})
 		},
 	}
-	isGone, err := r.run(ctx)
+	var isGone bool
+	if isAsync && !doubted && h.loss.Load() == nil {
+		isGone, err = r.runUntilAccepted(ctx, h.terms.keys)
+	} else {
+		isGone, err = r.run(ctx)
+	}
 	// Only a confirmed release proves that a doubted lock was held until then.
 	switch {
 	case h.loss.Load() != nil:

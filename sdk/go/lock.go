@@ -47,6 +47,9 @@ func (c *Client) TryLock(ctx context.Context, key string, options ...Option) (*L
 // Do returns the error of the acquire or of fn. If the lock was lost, and fn returns nil or an error
 // that matches [context.Canceled], the result matches [ErrLockLost]. An unconfirmed release is no
 // error, because the work is done and the lease expires.
+//
+// Do returns when the leader has checked and ordered the release, possibly before its commit. See
+// [Config.DisableAsyncRelease].
 func (c *Client) Do(ctx context.Context, key string, fn func(context.Context, *Lock) error, options ...Option) error {
 	return c.do(ctx, nil, key, fn, options)
 }
@@ -60,7 +63,7 @@ func (c *Client) do(ctx context.Context, s *session, key string, fn func(context
 		return err
 	}
 	defer func() {
-		unlockErr := l.Unlock(l.ctx)
+		unlockErr := l.unlock(l.ctx, 0, c.releasesAsync)
 		switch {
 		case !errors.Is(unlockErr, ErrLockLost) || errors.Is(err, ErrLockLost):
 		case err == nil || err == context.Canceled:
@@ -160,12 +163,5 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.UnlockAfter(ctx, 0) 
 // example so that a short cron job does not run twice. That time ends early with the session or the
 // remaining lease, usually two thirds of the lease or more. 0 or less has no effect.
 func (l *Lock) UnlockAfter(ctx context.Context, after time.Duration) error {
-	l.unlock.Do(func() {
-		defer close(l.unlocked)
-		if ctx.Value(holdKey{l.hold}) != nil {
-			ctx = context.WithoutCancel(ctx)
-		}
-		l.unlockErr = l.release(ctx, after)
-	})
-	return l.unlockErr
+	return l.unlock(ctx, after, false)
 }

@@ -31,6 +31,30 @@ type release struct {
 	isQuiet bool   // A failure needs no warning, or no further warning.
 	// ended optionally gets the final outcome.
 	ended func(error)
+	async *asyncRelease // Nil unless the release asks for an acceptance.
+}
+
+// runUntilAccepted is like run, but succeeds as soon as the leader has accepted the release of keys.
+func (r *release) runUntilAccepted(ctx context.Context, keys []string) (bool, error) {
+	if r.async = r.client.asyncReleases.begin(keys); r.async == nil {
+		return r.run(ctx)
+	}
+	r.call.Accepted = r.async.accepted
+	var isGone bool
+	var err error
+	returned := make(chan struct{})
+	r.client.tasks.Go(func() {
+		defer close(returned)
+		isGone, err = r.run(ctx)
+	})
+	select {
+	case <-r.async.accepted:
+	case <-returned:
+	}
+	if isClosed(r.async.accepted) {
+		return false, nil
+	}
+	return isGone, err
 }
 
 // run waits for the outcome until ctx is done or the client's timeout has passed, and then continues
@@ -106,6 +130,10 @@ func (r *release) left() time.Duration {
 func (r *release) send(ctx context.Context, timeout time.Duration) (transport.Reply, error) {
 	r.call.Timeout = timeout
 	reply, err := r.client.sendRelease(ctx, r.call)
+	r.call.Accepted = nil // A repetition waits for the commit.
+	if reply.Async && !isUndecided(&reply) {
+		r.async.keptOrder = true
+	}
 	if reply.Code != transport.Cancelled {
 		r.warn(err)
 	}
@@ -122,6 +150,12 @@ func (r *release) warn(err error) {
 func (r *release) end(err error) {
 	if r.call.Operation != nil {
 		r.call.Operation.End()
+	}
+	if r.async != nil {
+		r.client.asyncReleases.end(r.async)
+		if isClosed(r.async.accepted) && hasEnded(err) { // The caller has returned without this error.
+			r.client.telemetry.warn("a lock had ended before its accepted release", "key", r.subject, "error", err)
+		}
 	}
 	if r.session == nil { // The end of a session releases its locks.
 		r.warn(err)

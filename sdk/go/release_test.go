@@ -22,3 +22,15 @@ func TestReleaseBeyondTheBoundIsGivenUp(t *testing.T) {
 		t.Errorf("got %v, with %d releases in the background", outcome, client.backgroundReleases.Load())
 	}
 }
+
+func TestAsyncReleasesAreBoundedAndForgotten(t *testing.T) {
+	releases := asyncReleases{count: asyncReleasesMax - 1, byKey: map[string][]*asyncRelease{}}
+	last := releases.begin([]string{"a", "b"})
+	if releases.begin([]string{"c"}) != nil {
+		t.Error("a release began beyond the bound")
+	}
+	releases.end(last)
+	if len(releases.byKey) > 0 || releases.begin([]string{"c"}) == nil {
+		t.Errorf("an ended release still counts: %v", releases.byKey)
+	}
+}

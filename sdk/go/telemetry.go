@@ -104,10 +104,8 @@ func (c *Client) reportAcquire(ctx context.Context, t *terms, began time.Time, e
 // reportLoss logs warning unless it is empty, and calls the hook. It does so in the background, so
 // that neither can delay the signal of another lock. Closing the client is no loss to report.
 func (c *Client) reportLoss(ctx context.Context, key, warning string, err error) {
-	select {
-	case <-c.transport.Draining():
+	if isClosed(c.transport.Draining()) {
 		return
-	default:
 	}
 	c.tasks.Go(func() {
 		if warning != "" {

@@ -18,6 +18,7 @@ type command struct {
 	Wait                                  any
 	Limit                                 int
 	Fail, Snapshot, Spawned, Telemetry    bool
+	AsyncRelease                          *bool
 }
 
 // handle is a lock or a session.
@@ -67,6 +68,7 @@ func (d *driver) configure(c *command) evermind.Config {
 		APIKey: c.APIKey, Endpoints: c.Endpoints, Prefix: c.Prefix, Timeout: duration(c.Timeout),
 		TraceParent: func(context.Context) string { return c.TraceParent },
 	}
+	config.DisableAsyncRelease = c.AsyncRelease != nil && !*c.AsyncRelease
 	if c.Telemetry {
 		config.Hook = func(_ context.Context, event evermind.HookEvent) {
 			d.write(c, "telemetry", fields{

@@ -58,6 +58,7 @@ func (b *batch) fill(queue []*attempt) []*attempt {
 func (a *attempt) prepare(now time.Duration) {
 	a.call.advancePart(now)
 	a.part = a.call.part
+	a.prefersAsync = a.call.Accepted != nil && a.call.last == nil
 	if a.call.Operation != nil {
 		a.client, a.operation = a.call.Operation.headers()
 	}

@@ -33,6 +33,9 @@ type Call struct {
 	Alone bool
 	// Operation numbers the call, and stays open after it. By default, a write has its own.
 	Operation *Operation
+	// Accepted makes the first request of a release ask for an acceptance. The channel is closed if the
+	// leader accepts the release before the call has ended.
+	Accepted chan struct{}
 }
 
 // call is a [Call] in progress. Times are on the monotonic clock.
@@ -69,6 +72,7 @@ type attempt struct {
 	flight            *flight
 	part              *part
 	client, operation string
+	prefersAsync      bool
 }
 
 func (t *Transport) newCall(ctx context.Context, params Call) *call {

@@ -29,6 +29,7 @@ func (f *flight) exchange() (*http.Response, []Reply) {
 	hasNewKey := slices.ContainsFunc(replies, isUnauthorized) && config.APIKey.Reload() != apiKey
 	for i := range replies {
 		replies[i].redact(apiKey)
+		replies[i].Async = f.attempts[i].prefersAsync
 		if hasNewKey && isUnauthorized(replies[i]) {
 			replies[i].repeat = keyChanged
 		}
@@ -37,7 +38,8 @@ func (f *flight) exchange() (*http.Response, []Reply) {
 }
 
 func (f *flight) parse(response *http.Response, body []byte, err error) []Reply {
-	if err == nil && f.isBatch && response.StatusCode == http.StatusOK {
+	isDeferred := err == nil && response.StatusCode == http.StatusAccepted && f.prefersAsync()
+	if err == nil && f.isBatch && (response.StatusCode == http.StatusOK || isDeferred) {
 		if replies := decodeBatch(body, len(f.attempts)); replies != nil {
 			return replies
 		}
@@ -45,7 +47,11 @@ func (f *flight) parse(response *http.Response, body []byte, err error) []Reply 
 	whole, endpoint := unanswered, f.lane.node.endpoint.url
 	if err == nil {
 		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-		whole = parseReply(response.StatusCode, body, seconds)
+		status := response.StatusCode
+		if isDeferred {
+			status = deferredStatus(body)
+		}
+		whole = parseReply(status, body, seconds)
 		if f.isBatch {
 			whole = batchFailure(endpoint, whole)
 		}
@@ -68,6 +74,9 @@ func (f *flight) newRequest(apiKey string) (*http.Request, error) {
 	set("Evermind-Cluster", t.cluster.name())
 	if apiKey != "" {
 		set("Authorization", "Bearer "+apiKey)
+	}
+	if f.prefersAsync() {
+		set("Prefer", respondAsync)
 	}
 	method, path, body := http.MethodGet, first.call.Path, first.part.body
 	if f.isBatch {
@@ -107,6 +116,7 @@ func (f *flight) roundTrip(apiKey string) (*http.Response, []byte, error) {
 		return nil, nil, err
 	}
 	defer response.Body.Close()
+	f.reportAcceptance(response)
 	var body bytes.Buffer
 	body.Grow(int(min(max(response.ContentLength, 0), responseMax)) + bytes.MinRead)
 	if _, err := body.ReadFrom(io.LimitReader(response.Body, responseMax+1)); err != nil {

@@ -34,6 +34,7 @@ type flight struct {
 	lateAt, closesAt time.Duration
 	abandoned        int // The attempts whose calls need no reply.
 	isConnected      bool
+	isAccepted       bool
 	isLate, ended    bool
 	callers          sync.WaitGroup // The calls that it has answered, until they return.
 }
@@ -96,6 +97,12 @@ func (f *flight) overdue() {
 		return
 	}
 	now := clock.Mono()
+	if f.isAccepted && !f.isLate && now >= f.lateAt+f.hedge {
+		// The process was frozen after its call returned. The body has probably arrived meanwhile.
+		f.lateAt, f.closesAt = now+f.hedge, now+requestMax
+		f.timer.Reset(f.hedge)
+		return
+	}
 	if now >= f.lateAt {
 		if !f.isLate && (f.isConnected || f.lane.kind != renewals) {
 			// A NAT may have dropped the idle connections too, or a load balancer may lead them to the

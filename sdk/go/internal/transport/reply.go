@@ -51,6 +51,8 @@ type Reply struct {
 	Forgotten bool
 	// Unsent is true if no request of the call has left the machine.
 	Unsent bool
+	// Async is true if this is the reply to the request that asked for an acceptance.
+	Async bool
 
 	foreign bool // The response is not from a node, but for example from a proxy.
 	broken  bool // The connection broke or was refused.

@@ -103,6 +103,7 @@ func (t *Transport) await(c *call, client context.Context) {
 	case <-c.done:
 		return
 	case <-limit.C:
+		c.awaitBody()
 	case <-c.ctx.Done():
 	case <-client.Done():
 	}
