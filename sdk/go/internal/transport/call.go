@@ -54,6 +54,7 @@ type call struct {
 
 	newest      *attempt   // The only attempt that may be sent, hedged or retried.
 	open        []*attempt // The attempts in flight, oldest first.
+	origin      *node      // The node for new calls when this call began.
 	last        *node      // The node of the last request.
 	part        *part      // Nil if the next request begins a part.
 	hedges      int

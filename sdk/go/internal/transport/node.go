@@ -143,6 +143,7 @@ func (t *Transport) MoveOn() {
 	// The other nodes may be busy too, or unreachable.
 	if now := clock.Mono(); now >= t.nextMove {
 		t.nextMove = now + time.Minute
+		t.nextProbe = t.nextMove // A client that returned to the node could not leave it again.
 		t.markSlow(t.current)
 	}
 }

@@ -27,6 +27,7 @@ type history struct {
 	gone     *Reply  // A 410 from a node that no longer has the requested events.
 	failedAt []*node // Without duplicates.
 
+	wasCut     bool // The connection of a waiting request broke after a while.
 	uncertain  bool // An attempt may have taken effect.
 	reached    bool // An attempt under this client id may have reached the cluster.
 	forgotten  bool // An attempt may have taken effect under a dropped client id.
@@ -72,8 +73,9 @@ func (c *call) accept(n *node, reply *Reply) {
 	if reply.decides() && c.Operation != nil {
 		c.Operation.answered()
 	}
-	// A waiting request is never late, so only this shows that its node may hang.
-	if c.requestsAt(c.t.current) > 0 && !n.isRemoved {
+	// A waiting request is never late, so only this shows that its node may hang. A call from before a
+	// move must not undo the move.
+	if c.origin == c.t.current && c.requestsAt(c.origin) > 0 && !n.isRemoved {
 		c.t.current = n
 	}
 	c.end(*reply)
@@ -136,7 +138,11 @@ func (c *call) waitFailed(reply *Reply, lasted time.Duration) {
 	if reply.neverSent() {
 		return
 	}
-	if lasted >= time.Second && reply.foreign || lasted >= idleCutMin && reply.broken {
+	// A killed leader cuts every wait once. Shorter requests would multiply the load on its successor.
+	isCut := lasted >= idleCutMin && reply.broken
+	isIdleCut := isCut && (c.wasCut || c.t.hasSoleNode())
+	c.wasCut = c.wasCut || isCut
+	if lasted >= time.Second && reply.foreign || isIdleCut {
 		// A proxy that closes waiting requests will do so again, so overlap the next one earlier.
 		c.Overlap = max(time.Second, min(cmp.Or(c.Overlap, clock.Never), lasted*4/5))
 	}

@@ -85,6 +85,7 @@ func (t *Transport) Do(ctx context.Context, call Call) Reply {
 	}
 	if ctx.Err() == nil && client.Err() == nil {
 		t.mu.Lock()
+		c.origin = t.current
 		t.route(c.next(nil))
 		t.mu.Unlock()
 	}
