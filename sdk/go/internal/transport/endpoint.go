@@ -44,6 +44,7 @@ func (t *Transport) addEndpoints(texts []string) error {
 	}
 	// Random, so that clients with the same list do not all use its first node.
 	t.current = t.nodes[rand.IntN(len(t.nodes))]
+	t.watched = t.current
 	return nil
 }
 
@@ -88,8 +89,12 @@ func (t *Transport) setAddresses(e *endpoint, addresses []netip.Addr) {
 		}
 	}
 	t.nodes = nodes
+	first := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.endpoint == e })]
 	if t.current.isRemoved {
-		t.current = nodes[slices.IndexFunc(nodes, func(n *node) bool { return n.endpoint == e })]
+		t.current = first
+	}
+	if t.watched.isRemoved {
+		t.watched = first
 	}
 	for _, n := range removed {
 		n.reroute()

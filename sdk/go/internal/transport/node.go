@@ -63,6 +63,8 @@ func (t *Transport) route(a *attempt) {
 	start := slices.Index(t.nodes, t.current)
 	if a.call.last != nil {
 		start = slices.Index(t.nodes, a.call.last) + 1
+	} else if a.call.isLongPoll() {
+		start = slices.Index(t.nodes, t.watched)
 	}
 	n := t.best(start, a.call.penalty)
 	if n.isUnresolved() {

@@ -78,6 +78,9 @@ func (c *call) accept(n *node, reply *Reply) {
 	if c.origin == c.t.current && c.requestsAt(c.origin) > 0 && !n.isRemoved {
 		c.t.current = n
 	}
+	if c.isLongPoll() && !n.isRemoved {
+		c.t.watched = n
+	}
 	c.end(*reply)
 }
 

@@ -54,6 +54,7 @@ type Transport struct {
 	mu       sync.Mutex
 	nodes    []*node
 	current  *node // The node for new calls, unless it is slow.
+	watched  *node // The same for long polls. They gain nothing at the leader, which limits their number.
 	nextMove time.Duration
 	budget   budget
 

@@ -121,3 +121,16 @@ func TestLateRequestRetiresIdleConnections(t *testing.T) {
 		t.Error("the idle connections are retired although the request was answered")
 	}
 }
+
+func TestLongPollsDoNotFollowAMove(t *testing.T) {
+	transport := threeNodes(t, make(silent))
+	transport.mu.Lock()
+	defer transport.mu.Unlock()
+	before := transport.current
+	transport.current = transport.nodes[(slices.Index(transport.nodes, before)+1)%3]
+	c := transport.newCall(context.Background(), Call{Path: "/v1/events", Window: time.Hour})
+	defer c.end(Reply{})
+	if transport.route(c.next(nil)); c.last != before {
+		t.Error("the poll has left its node")
+	}
+}
