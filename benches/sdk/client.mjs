@@ -1,52 +1,55 @@
-// The client process of one system. Each has its own, because a library can slow down a whole
-// process: in Node 20, the async context of our SDK makes every promise more expensive.
-// languages.mjs describes the arguments, the input and the output.
+// The Node client of one system: `client.mjs SDK_DIRECTORY SYSTEM [ADDRESS...]`. Each system has its own
+// process, because in Node 20 the async context of our SDK makes every promise more expensive.
+// program.mjs describes the input and the output.
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 const LEASE_MS = 10_000;
-const routine = async () => {};
+const [sdk, system, ...addresses] = process.argv.slice(2);
 
-/** Each returns a function that runs an empty routine under the lock `key`. */
-const CLIENTS = {
-  evermind() {
-    // Through the package's name, so that its export conditions apply.
-    const require = createRequire(new URL('../../sdk/typescript/packages/sdk/package.json', import.meta.url));
-    const { Evermind } = require('@evermind-sh/sdk');
-    const evermind = new Evermind();
-    return (key) => evermind.withLock({ key, lease: LEASE_MS }, routine);
-  },
-
-  async redlock(addresses) {
+/** Resolves to a function that runs a routine under the lock of a key. */
+async function connect() {
+  if (system === 'redis') {
     const { default: Redis } = await import('ioredis');
     const { default: Redlock } = await import('redlock');
-    const redlock = new Redlock(addresses.map((address) => new Redis(address)));
-    return (key) => redlock.using([key], LEASE_MS, routine);
-  },
+    const servers = addresses.map((address) => new Redis(address));
+    // By default, a contended acquire fails after about 2 s.
+    const redlock = new Redlock(servers, { retryCount: -1 });
+    return (key, routine) => redlock.using([key], LEASE_MS, routine);
+  }
+  // Through the package's name, so that its export conditions apply.
+  const { Evermind } = createRequire(`${sdk}/package.json`)('@evermind-sh/sdk');
+  const evermind = new Evermind(system === 'evermind-sync' ? { asyncRelease: false } : {});
+  return (key, routine) => evermind.withLock({ key, lease: LEASE_MS }, routine);
+}
 
-  async etcd(hosts) {
-    const { Etcd3 } = await import('etcd3');
-    const etcd = new Etcd3({ hosts });
-    return (key) =>
-      etcd
-        .lock(key)
-        .ttl(LEASE_MS / 1000)
-        .do(routine);
-  },
-};
+const withLock = await connect();
+const { timeOrigin } = performance;
+const nowMicros = () => Math.round((timeOrigin + performance.now()) * 1000);
 
-const [system, ...addresses] = process.argv.slice(2);
-const cycle = await CLIENTS[system](addresses);
+async function cycle(key, workMs) {
+  const times = [nowMicros()];
+  await withLock(key, async () => {
+    times.push(nowMicros());
+    if (workMs > 0) await sleep(workMs);
+    times.push(nowMicros());
+  });
+  times.push(nowMicros());
+  return times;
+}
 
 for await (const line of createInterface(process.stdin)) {
-  const [callers, ms] = line.split(' ').map(Number);
-  const [start, before] = [performance.now(), process.cpuUsage()];
-  let cycles = 0;
-  const caller = async (_, nth) => {
-    for (; performance.now() - start < ms; cycles++) await cycle(`bench/${nth}`);
+  const [callers, ms, workMs, key, keys] = line.split(' ');
+  const [deadline, before] = [performance.now() + Number(ms), process.cpuUsage()];
+  const cycles = [];
+  const repeat = async (_, caller) => {
+    for (let nth = 0; nth === 0 || performance.now() < deadline; nth++) {
+      cycles.push(await cycle(`${key}/${caller}/${keys === 'fresh' ? nth : 0}`, Number(workMs)));
+    }
   };
-  await Promise.all(Array.from({ length: callers }, caller));
+  await Promise.all(Array.from({ length: Number(callers) }, repeat));
   const cpu = process.cpuUsage(before);
-  console.log(`${cycles} ${(performance.now() - start) / 1000} ${(cpu.user + cpu.system) / 1e6}`);
+  console.log(JSON.stringify([cpu.user + cpu.system, cycles]));
 }
 process.exit();

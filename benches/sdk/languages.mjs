@@ -1,64 +1,89 @@
-// The client program of each language, and the systems that it compares by default.
-//
-// A program has the arguments SYSTEM ADDRESS..., and Evermind's client reads the EVERMIND_*
-// variables. For each input line "CALLERS MILLISECONDS", the program measures once and prints
-// "CYCLES SECONDS CPU_SECONDS". It exits at the end of its input, and on any failed cycle.
-import { execFileSync } from 'node:child_process';
-import { existsSync, rmSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+// The client program of each language; program.mjs describes their protocol. `build` and `command`
+// combine the program of this checkout with the SDK of a tree, so a baseline runs the same workload.
+import { copyFileSync, existsSync, readdirSync, rmSync } from 'node:fs';
 
-const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
+import { path, run } from './processes.mjs';
 
-/** Runs a build step. Its output goes to stderr, because stdout is for the results. */
-function run(directory, program, ...args) {
-  execFileSync(program, args, { cwd: path(directory), stdio: ['ignore', 2, 2] });
+const output = (tree, name) => path('target', tree.name, name);
+
+function buildPython(tree) {
+  const venv = output(tree, 'venv');
+  if (!existsSync(venv)) run('.', 'python3', '-m', 'venv', venv);
+  run(
+    'python',
+    `${venv}/bin/pip`,
+    'install',
+    '-q',
+    '-r',
+    'requirements.txt',
+    '-e',
+    `${tree.root}/sdk/python`,
+  );
 }
 
-function python(mode) {
-  const interpreter = path('target/venv/bin/python');
-  run('.', 'python3', '-m', 'venv', 'target/venv');
-  run('python', interpreter, '-m', 'pip', 'install', '-q', '-r', 'requirements.txt');
-  return [interpreter, path('python/client.py'), mode];
-}
+const python = (mode) => ({
+  redisServers: 1,
+  warmUpSeconds: 0.5,
+  build: buildPython,
+  command: (tree) => [output(tree, 'venv/bin/python'), path('python/client.py'), mode],
+});
 
-/** `build` builds the SDK and the program from this tree, and returns the program's command. */
 export const LANGUAGES = {
   typescript: {
-    systems: ['evermind', 'redlock', 'etcd'],
-    warmUpSeconds: 10,
-    build() {
-      for (const directory of ['../../sdk/typescript', '.']) {
-        if (!existsSync(path(`${directory}/node_modules`))) run(directory, 'npm', 'ci');
-      }
-      run('../../sdk/typescript/packages/sdk', 'npm', 'run', 'build');
-      return [process.execPath, path('client.mjs')];
-    },
-  },
-
-  python: { systems: ['evermind', 'redis'], warmUpSeconds: 5, build: () => python('threads') },
-
-  'python-asyncio': { systems: ['evermind', 'redis'], warmUpSeconds: 5, build: () => python('asyncio') },
-
-  go: {
-    systems: ['evermind', 'redlock', 'redis'],
+    redisServers: 3,
     warmUpSeconds: 5,
-    build() {
-      run('go', 'go', 'build', '-o', path('target/client'));
-      return [path('target/client')];
+    build(tree) {
+      for (const directory of [`${tree.root}/sdk/typescript`, '.']) {
+        if (!existsSync(path(directory, 'node_modules'))) run(directory, 'npm', 'ci');
+      }
+      run(`${tree.root}/sdk/typescript/packages/sdk`, 'npm', 'run', 'build');
     },
+    command: (tree) => [process.execPath, path('client.mjs'), `${tree.root}/sdk/typescript/packages/sdk`],
   },
+
+  python: python('threads'),
+
+  'python-asyncio': python('asyncio'),
 
   java: {
-    systems: ['evermind', 'redis'],
+    redisServers: 1,
     // The JIT compiler shares the CPU cores with the load.
-    warmUpSeconds: 60,
-    build() {
-      const jars = path('target/jars');
+    warmUpSeconds: 20,
+    build(tree) {
+      const [jars, sdk] = [output(tree, 'jars'), `${tree.root}/sdk/java/evermind-sdk`];
       rmSync(jars, { recursive: true, force: true });
-      run('../../sdk/java', 'mvn', '-B', '-q', 'install', '-DskipTests', '-pl', ':evermind-sdk', '-am');
-      run('java', 'mvn', '-B', '-q', 'dependency:copy-dependencies', `-DoutputDirectory=${jars}`);
-      run('java', 'javac', '-Xlint:all,-classfile', '-Werror', '-cp', `${jars}/*`, '-d', jars, 'Client.java');
-      return ['java', '-cp', `${jars}:${jars}/*`, 'Client'];
+      const goal = 'org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies';
+      for (const project of [sdk, 'java']) {
+        run(project, 'mvn', '-B', '-q', goal, '-DincludeScope=compile', `-DoutputDirectory=${jars}`);
+      }
+      // Both trees may have one version number, so the SDK bypasses the local Maven repository.
+      const root = `${sdk}/src/main/java/sh`;
+      const sources = readdirSync(root, { recursive: true }).filter((name) => name.endsWith('.java'));
+      run(
+        root,
+        'javac',
+        '-encoding',
+        'UTF-8',
+        '-cp',
+        `${jars}/*`,
+        '-d',
+        jars,
+        path('java/Client.java'),
+        ...sources,
+      );
     },
+    command: (tree) => ['java', '-cp', `${output(tree, 'jars')}:${output(tree, 'jars/*')}`, 'Client'],
+  },
+
+  go: {
+    redisServers: 3,
+    warmUpSeconds: 0.5,
+    build(tree) {
+      for (const name of ['go.mod', 'go.sum']) copyFileSync(path('go', name), output(tree, name));
+      const modfile = `-modfile=${output(tree, 'go.mod')}`;
+      run('go', 'go', 'mod', 'edit', modfile, `-replace=evermind.sh/evermind=${tree.root}/sdk/go`);
+      run('go', 'go', 'build', modfile, '-o', output(tree, 'client'));
+    },
+    command: (tree) => [output(tree, 'client')],
   },
 };

@@ -1,9 +1,11 @@
 """The Python client of one system: `client.py threads|asyncio SYSTEM [ADDRESS]`.
 
-../languages.mjs describes the input and the output.
+../program.mjs describes the input and the output.
 """
 
 import asyncio
+import itertools
+import json
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -15,10 +17,11 @@ CONNECTIONS_MAX = 10_000
 
 def connect(is_async, system, address=None):
     """Return a function that makes the lock of a key."""
-    if system == "evermind":
+    if system != "redis":
         import evermind.aio
 
-        client = (evermind.aio if is_async else evermind).Client()
+        options = {"async_release": False} if system == "evermind-sync" else {}
+        client = (evermind.aio if is_async else evermind).Client(**options)
         return lambda key: client.lock(key, lease=LEASE_SECONDS)
 
     import redis.asyncio
@@ -30,27 +33,51 @@ def connect(is_async, system, address=None):
     return lambda key: client.lock(key, timeout=LEASE_SECONDS)
 
 
-def run_threads(lock, keys, deadline):
-    def caller(key):
-        cycles = 0
-        while time.monotonic() < deadline:
+def now_micros():
+    return time.time_ns() // 1000
+
+
+def keys_until(deadline, prefix, is_fresh):
+    """Yield the key of each cycle of one caller."""
+    for nth in itertools.count():
+        yield f"{prefix}/{nth if is_fresh else 0}"
+        if time.monotonic() >= deadline:
+            return
+
+
+def run_threads(lock, callers, work_seconds):
+    cycles = []
+
+    def repeat(keys):
+        for key in keys:
+            called = now_micros()
             with lock(key):
-                cycles += 1
-        return cycles
+                granted = now_micros()
+                if work_seconds:
+                    time.sleep(work_seconds)
+                worked = now_micros()
+            cycles.append((called, granted, worked, now_micros()))
 
-    with ThreadPoolExecutor(len(keys)) as threads:
-        return sum(threads.map(caller, keys))
+    with ThreadPoolExecutor(len(callers)) as threads:
+        list(threads.map(repeat, callers))  # Raises the error of a failed cycle.
+    return cycles
 
 
-async def run_tasks(lock, keys, deadline):
-    async def caller(key):
-        cycles = 0
-        while time.monotonic() < deadline:
+async def run_tasks(lock, callers, work_seconds):
+    cycles = []
+
+    async def repeat(keys):
+        for key in keys:
+            called = now_micros()
             async with lock(key):
-                cycles += 1
-        return cycles
+                granted = now_micros()
+                if work_seconds:
+                    await asyncio.sleep(work_seconds)
+                worked = now_micros()
+            cycles.append((called, granted, worked, now_micros()))
 
-    return sum(await asyncio.gather(*map(caller, keys)))
+    await asyncio.gather(*map(repeat, callers))
+    return cycles
 
 
 async def main(mode, *system):
@@ -58,14 +85,14 @@ async def main(mode, *system):
     lock = connect(is_async, *system)
     # The loop runs between measurements, so that it notices closed connections.
     while line := await asyncio.to_thread(sys.stdin.readline):
-        callers, ms = map(int, line.split())
-        keys = [f"bench/{nth}" for nth in range(callers)]
-        start, cpu = time.monotonic(), time.process_time()
+        count, ms, work_ms, key, keys = line.split()
+        deadline, cpu = time.monotonic() + int(ms) / 1000, time.process_time()
+        callers = [keys_until(deadline, f"{key}/{n}", keys == "fresh") for n in range(int(count))]
         if is_async:
-            cycles = await run_tasks(lock, keys, start + ms / 1000)
+            cycles = await run_tasks(lock, callers, int(work_ms) / 1000)
         else:
-            cycles = run_threads(lock, keys, start + ms / 1000)
-        print(cycles, time.monotonic() - start, time.process_time() - cpu, flush=True)
+            cycles = run_threads(lock, callers, int(work_ms) / 1000)
+        print(json.dumps([(time.process_time() - cpu) * 1e6, cycles]), flush=True)
 
 
 if __name__ == "__main__":
