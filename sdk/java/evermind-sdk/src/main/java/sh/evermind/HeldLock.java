@@ -112,7 +112,7 @@ public final class HeldLock extends Grant implements AutoCloseable {
    */
   @Override
   public void close() {
-    hold.finish(Duration.ZERO);
+    hold.finishScope();
     String traceparent = core.reporter.traceparent();
     core.callers.awaitUninterruptibly(done -> hold.close(traceparent, done));
     throwIfLost();

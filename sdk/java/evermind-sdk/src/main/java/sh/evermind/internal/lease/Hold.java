@@ -23,6 +23,7 @@ public abstract class Hold implements TimerGroup.Member {
   /** The delay of the release, once the holder has finished its work. */
   private volatile Duration releaseAfter;
 
+  private volatile boolean prefersAsync;
   private volatile boolean endsWithAcquirer;
   private volatile WeakReference<Object> handle;
 
@@ -48,6 +49,15 @@ public abstract class Hold implements TimerGroup.Member {
     }
   }
 
+  /** Like {@link #finish}, for a scoped call. Any thread may call this. */
+  public final void finishScope() {
+    if (!isFinished()) {
+      // The timer may start the release before the holder does.
+      prefersAsync = core.releasesAsync;
+      finish(Duration.ZERO);
+    }
+  }
+
   /** Gives the lock up if its acquirer exits. Any thread may call this. */
   public final void endWithAcquirer() {
     endsWithAcquirer = true;
@@ -67,6 +77,9 @@ public abstract class Hold implements TimerGroup.Member {
       finish(Duration.ZERO);
       loss.disarm();
       release = acquisition.release(releaseAfter, traceparent);
+      if (prefersAsync && !isDoubted && !loss.check()) {
+        release.preferAsync(acquisition.keys);
+      }
       release.await(reply -> conclude(reply.failure(), isDoubted));
     }
     end();
@@ -78,13 +91,8 @@ public abstract class Hold implements TimerGroup.Member {
    * outcome may follow as a second report.
    */
   public final Runnable close(String traceparent, Consumer<Reply> done) {
-    boolean mayAsk = core.releasesAsync && release == null && !loss.check() && !left().isZero();
     Runnable cancel = release(traceparent, done);
-    if (mayAsk) {
-      release.preferAsync(acquisition.keys, () -> done.accept(ACCEPTED));
-    } else if (release.isAccepted()) {
-      done.accept(ACCEPTED);
-    }
+    release.awaitAcceptance(() -> done.accept(ACCEPTED));
     return cancel;
   }
 

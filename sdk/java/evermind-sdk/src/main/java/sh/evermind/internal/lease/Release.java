@@ -34,6 +34,7 @@ public final class Release implements TimerGroup.Member {
   private final String key;
   private final KeptSession session;
   private final List<Consumer<Reply>> callers = new ArrayList<>(2);
+  private final List<Runnable> scopedCallers = new ArrayList<>(1);
   private Moment answerAt;
   private Moment end;
   private Call call;
@@ -120,16 +121,25 @@ public final class Release implements TimerGroup.Member {
   }
 
   /**
-   * Asks for an acceptance, and runs the task after it. This must follow {@link #start} within one
-   * section of the monitor, while the request is still queued.
+   * Asks for an acceptance. This must follow {@link #start} within one section of the monitor,
+   * while the request is still queued.
    */
-  void preferAsync(List<String> keys, Runnable task) {
+  void preferAsync(List<String> keys) {
     call.preferAsync(
         () -> {
           accepted = call;
           core.acceptedReleases.add(this, keys);
-          task.run();
+          scopedCallers.forEach(Runnable::run);
         });
+  }
+
+  /** Runs a task once the leader has accepted the release, which may never happen. */
+  void awaitAcceptance(Runnable task) {
+    if (isAccepted()) {
+      task.run();
+    } else if (answer == null) {
+      scopedCallers.add(task);
+    }
   }
 
   boolean isAccepted() {
