@@ -26,7 +26,8 @@ function clientOf(nodes: Record<string, object | 'hang'>, region?: string) {
         const node = nodes[host];
         if (pathname === '/readyz') probes.push(signal);
         if (node === 'hang') return;
-        respond(Response.json({ host }, { headers: { 'Evermind-Cluster': 'ours/0', ...node } }));
+        const body = { host, cursor: '1', events: [{ host }] };
+        respond(Response.json(body, { headers: { 'Evermind-Cluster': 'ours/0', ...node } }));
       }),
   });
   /** Makes `count` calls, and returns the hosts that have answered them. */
@@ -44,6 +45,14 @@ test('a client moves to the leader after 10 operations, although another node ha
   const { call, probes } = clientOf({ a: {}, b: 'hang', c: LEADER });
   expect(await call(12)).toBe('aaaaaaaaaacc');
   expect(probes.map(({ aborted }) => aborted)).toEqual([true, false]);
+});
+
+test('a watcher does not follow its client to the leader', async () => {
+  const { evermind, call } = clientOf({ a: {}, b: LEADER });
+  const events = evermind.events();
+  await events.next();
+  expect(await call(11)).toContain('b');
+  expect((await events.next()).value).toEqual({ host: 'a' });
 });
 
 test('probes are 10 s apart, need a call, and end at close', async () => {

@@ -31,9 +31,11 @@ export async function* watch(
       ? { prefix: core.prefix + text('prefix', prefix ?? '') }
       : { key: core.prefix + text('key', key) };
   const filter = types?.length ? { ...which, types: types.join() } : which;
+  // A node limits its watchers, so they do not follow the client to the leader, only to its region.
+  const poll = { ...POLL, sticky: core.transport.region ? undefined : {} };
   const read: Read = (path, query, absent) =>
     core.persist(signal, async () => {
-      const reply = await core.get(path, query, signal, 'after' in query ? POLL : READ);
+      const reply = await core.get(path, query, signal, 'after' in query ? poll : READ);
       return reply.error && reply.error.code === absent ? undefined : bodyOf(reply);
     });
   let cursor = after == null ? undefined : text('after', after);

@@ -1,6 +1,6 @@
 import type { Moment } from '../clock.js';
 import type { EvermindError } from '../errors.js';
-import type { LaneName } from './endpoint.js';
+import type { Endpoint, LaneName } from './endpoint.js';
 import { type Affinity, type Counter, Operation } from './operations.js';
 
 /** An API request with its timeouts and retry options. */
@@ -20,6 +20,8 @@ export interface Call {
   readonly successorAfter?: number | undefined;
   /** Marks a long poll, whose request is repeated after this many ms without a response. */
   readonly pollTimeout?: number;
+  /** Shared by the polls of a watcher, which stay at the endpoint that last responded until it is slow. */
+  readonly sticky?: { endpoint?: Endpoint } | undefined;
   /** The hedge delay of a renewal, in ms. */
   readonly hedge?: number;
   /** Replaces the client's `timeout`, in ms. May be Infinity. */

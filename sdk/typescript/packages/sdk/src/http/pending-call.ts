@@ -101,7 +101,8 @@ export class PendingCall implements QueuedCall {
 
   candidates(): readonly Endpoint[] {
     const { all } = this.#route.endpoints;
-    if (this.#attempts.total === 0) return all;
+    const last = this.call.sticky?.endpoint;
+    if (this.#attempts.total === 0) return last && !last.isSlow && all.includes(last) ? [last] : all;
     if (this.#pinned) return [this.#pinned];
     const asked = this.#failures?.gone && this.#failures.errors;
     const others = all.filter(
@@ -204,6 +205,7 @@ export class PendingCall implements QueuedCall {
     if (reply.foreign) endpoints.markSlow(endpoint);
     else {
       endpoints.markResponsive(endpoint, !isOverdue);
+      if (this.call.sticky) this.call.sticky.endpoint = endpoint;
       // The node has overtaken a request to the current node, which could not be called late.
       const [current = endpoint] = endpoints.all;
       if (lane === 'waits' && !isOverdue && this.#attempts.isAt(current)) endpoints.prefer(endpoint);

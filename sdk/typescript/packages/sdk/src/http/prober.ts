@@ -19,7 +19,7 @@ type Probes = Set<() => void>;
 
 /** Probes the endpoints in the background, to put the preferred region first, and then the leader. */
 export class Prober {
-  readonly region: string | undefined;
+  readonly #region: string | undefined;
   readonly #endpoints: Endpoints;
   readonly #send: Send;
   readonly #measurement: Probes = new Set();
@@ -30,7 +30,7 @@ export class Prober {
   #followerResponses = 0;
 
   constructor(region: string | undefined, endpoints: Endpoints, send: Send) {
-    this.region = region;
+    this.#region = region;
     this.#endpoints = endpoints;
     this.#send = send;
     this.#measureAt = region ? -Infinity : Infinity;
@@ -97,7 +97,7 @@ export class Prober {
   }
 
   #isElsewhere(response: HttpResponse): boolean {
-    return Boolean(this.region) && response.header('evermind-region') !== this.region;
+    return Boolean(this.#region) && response.header('evermind-region') !== this.#region;
   }
 
   #probe(endpoint: Endpoint, probes: Probes): Promise<HttpResponse | undefined> {

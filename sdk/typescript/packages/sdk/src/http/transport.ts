@@ -43,6 +43,7 @@ export interface ClientSettings {
 export class Transport implements Runner {
   readonly timeout: number;
   readonly tenant: string;
+  readonly region: string | undefined;
   /** The releases in progress, for which {@link close} waits. */
   readonly releases = new WaitGroup();
   /** True once {@link close} has been called, and once it has finished. */
@@ -79,6 +80,7 @@ export class Transport implements Runner {
       waits: lane('waits'),
     };
     this.timeout = timeout;
+    this.region = region;
     this.tenant = JSON.stringify([urls, apiKey?.get()]);
     this.#route = {
       timeout,
@@ -155,7 +157,7 @@ export class Transport implements Runner {
   moveOn(): void {
     const { endpoints } = this.#route;
     const [current] = endpoints.all;
-    if (!current || this.#prober.region || monotonic() - this.#moved < MOVE_EVERY) return;
+    if (!current || this.region || monotonic() - this.#moved < MOVE_EVERY) return;
     this.#moved = monotonic();
     this.#prober.postponeSearch(MOVE_EVERY);
     endpoints.markSlow(current);
