@@ -136,8 +136,8 @@ test('every waiting request is hedged, even without a token', async () => {
 
 test('the crash of one node does not shorten the requests of a wait', async () => {
   const { evermind, seen } = batching(undefined, { endpoint });
-  await after(4_000, evermind.lock('k', { wait: 60_000 }));
-  seen[0]?.respond(new Response('', { status: 502 }));
-  await vi.advanceTimersByTimeAsync(20_000);
+  await after(5_000, evermind.lock('k', { wait: 60_000 }));
+  seen[1]?.respond(new Response('', { status: 502 }));
+  await vi.advanceTimersByTimeAsync(10_000);
   expect(seen).toHaveLength(3);
 });
