@@ -1,4 +1,4 @@
-//! What only the leader offers: it invites clients, and accepts releases before their commit.
+//! The leader invites clients, and accepts releases before their commit.
 
 use std::sync::atomic::Ordering;
 
