@@ -13,6 +13,7 @@ mod process_table;
 mod processes;
 mod schedule;
 pub(crate) mod session;
+mod signal_reader;
 mod signals;
 mod terminal;
 pub(super) mod watchdog;

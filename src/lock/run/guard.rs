@@ -19,7 +19,8 @@ use super::outcome::RunOutcome;
 use super::platform::Platform;
 use super::processes;
 use super::schedule::{KillSchedule, SHORT_GRACE, Timing};
-use super::signals::{self, Signals};
+use super::signal_reader::Signals;
+use super::signals;
 use super::watchdog::{Canary, Event, Received, Request, Start, Watchdog};
 
 /// Maximum sleep between lease checks. Timers stop while the machine is suspended; leases do not.
@@ -41,8 +42,6 @@ pub(super) struct Guard<'a> {
     canary: Canary,
     control: JobControl,
     command: Option<Pid>,
-    /// True once the watchdog has reported that it waits for processes that the command left.
-    is_lingering: bool,
     /// True once a signal has asked the job to end.
     was_interrupted: bool,
     outcome: RunOutcome,
@@ -83,7 +82,6 @@ impl<'a> Guard<'a> {
             canary,
             control,
             command: None,
-            is_lingering: false,
             was_interrupted: false,
             outcome: RunOutcome::default(),
         })
@@ -159,12 +157,12 @@ impl<'a> Guard<'a> {
                 self.outcome.has_caller_missed_key = self.control.on_exit(exit.signal());
             }
             Event::Lingering(left) => {
-                self.is_lingering = true;
                 // Cron would mail this message, although nothing is wrong.
                 if io::stderr().is_terminal() {
                     let left = processes::list(&left);
                     say!("evermind: keeping the {noun} for {left}; Ctrl-C terminates them");
                 }
+                self.control.on_lingering();
             }
             Event::Done(_) => {}
         }
@@ -173,10 +171,11 @@ impl<'a> Guard<'a> {
 
     /// Handles a signal before the canary has answered. By then the job may have died of it.
     fn on_arrival(&mut self, signal: Signal) {
+        self.control.on_arrival(signal);
         if signal != Signal::SIGCHLD {
             self.canary.ask(signal, self.command.is_none());
         }
-        if self.is_lingering && signals::interrupts(signal) {
+        if self.control.is_lingering && signals::interrupts(signal) {
             self.outcome.interrupt(signal);
         }
     }
@@ -193,7 +192,7 @@ impl<'a> Guard<'a> {
         }
         self.was_interrupted = true;
         // The background processes of a script ignore SIGINT.
-        if self.is_lingering && signal == Signal::SIGINT && io::stderr().is_terminal() {
+        if self.control.is_lingering && signal == Signal::SIGINT && io::stderr().is_terminal() {
             self.watchdog.request(&Request::StopLingering);
         }
     }
@@ -201,7 +200,7 @@ impl<'a> Guard<'a> {
     /// Waits for a signal to the group that has ended the background processes, but is still unread.
     async fn read_late_signals(&mut self) {
         let until = Instant::now() + LATE_SIGNAL_TIMEOUT;
-        while self.is_lingering
+        while self.control.is_lingering
             && let Ok(signal) = timeout_at(until, self.signals.next()).await
         {
             self.on_arrival(signal);

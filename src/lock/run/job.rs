@@ -14,7 +14,8 @@ use super::guard::Guard;
 use super::held::{Begun, Released};
 use super::options::JobOptions;
 use super::outcome::RunOutcome;
-use super::signals::{self, Signals};
+use super::signal_reader::{Scope, Signals};
+use super::signals;
 use crate::cli::client_error::to_failure;
 use crate::cli::progress;
 
@@ -129,7 +130,7 @@ async fn fatal_signal(signals: &mut Signals) -> Signal {
     loop {
         let signal = signals.next().await;
         if signals::stops(signal) {
-            signals::take_default_action(signal);
+            signals.stop(signal, Scope::Process);
         } else if signals::terminates(signal) {
             return signal;
         }

@@ -2,8 +2,6 @@
 //! the command, and lends it the terminal.
 
 use std::io::IsTerminal as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use evermind_process::say;
 use nix::sys::signal::{Signal, killpg};
@@ -11,38 +9,44 @@ use nix::unistd::{Pid, getpgrp};
 
 use super::platform::Platform;
 use super::process_table::{READ_TIMEOUT, is_stopped};
-use super::signals::{self, Signals};
+use super::signal_reader::{Scope, Signals};
+use super::signals;
 use super::terminal::Terminal;
 use super::watchdog::{Received, Request, Watchdog};
 
 pub(super) struct JobControl {
     platform: Platform,
+    signals: Signals,
     terminal: Option<Terminal>,
     /// The command, while it runs.
     command: Option<Pid>,
     /// The signal with which this process stopped itself, until its SIGCONT has been read.
     suspended_by: Option<Signal>,
-    /// True from the arrival of SIGCONT until it is handled. Stopping meanwhile would lose it.
-    has_sigcont: Arc<AtomicBool>,
-    /// The signal that stopped the command while `has_sigcont` was set.
+    /// True while the canary is asked about SIGCONT.
+    is_sigcont_queried: bool,
+    /// A stop that waits until SIGCONT is handled, or until `is_lingering` is set.
     deferred_stop: Option<Signal>,
     /// The last signal that was sent to this process.
     last_signal: Option<Signal>,
     /// True if this process was suspended since the last renewal.
     pub(super) was_suspended: bool,
+    /// True once the watchdog has reported that it waits for processes that the command left.
+    pub(super) is_lingering: bool,
 }
 
 impl JobControl {
     pub(super) fn new(platform: Platform, signals: &Signals) -> Self {
         Self {
             platform,
+            signals: signals.clone(),
             terminal: Terminal::open(),
             command: None,
             suspended_by: None,
-            has_sigcont: Arc::clone(&signals.has_sigcont),
+            is_sigcont_queried: false,
             deferred_stop: None,
             last_signal: None,
             was_suspended: false,
+            is_lingering: false,
         }
     }
 
@@ -62,8 +66,21 @@ impl JobControl {
     pub(super) fn on_exit(&mut self, signal: Option<Signal>) -> bool {
         let had_terminal = self.reclaim_terminal();
         self.command = None;
+        self.deferred_stop = None;
         let is_key = matches!(signal, Some(Signal::SIGINT | Signal::SIGQUIT));
         had_terminal && is_key && signal != self.last_signal
+    }
+
+    pub(super) fn on_lingering(&mut self) {
+        self.is_lingering = true;
+        if let Some(signal) = self.deferred_stop.take() {
+            self.stop_with_leftovers(signal);
+        }
+    }
+
+    /// Notes a signal that `on_signal` gets later.
+    pub(super) fn on_arrival(&mut self, signal: Signal) {
+        self.is_sigcont_queried |= signal == Signal::SIGCONT;
     }
 
     /// Forwards a signal, unless it has already reached the command.
@@ -74,24 +91,36 @@ impl JobControl {
             self.on_sigcont(received, watchdog);
         } else if !signals::stops(signal) {
             self.forward(received, watchdog);
-        } else if self.suspended_by.is_some() {
-            // The signal belongs to the suspension that has just ended.
+        } else if self.suspended_by.is_some() || self.has_sigcont() {
+            // The signal belongs to the suspension that has just ended, or SIGCONT cancels it.
         } else if needs_terminal(signal) && self.reclaim_terminal() {
             // Another process of the caller's pipeline needs the terminal.
             let _ = killpg(getpgrp(), Signal::SIGCONT);
         } else {
             self.forward(received, watchdog);
-            // No event reports that the processes left by the command have stopped.
-            let is_lingering = self.command.is_none() && !received.is_early;
-            if is_lingering && self.has_shell() && !self.has_sigcont.load(Ordering::SeqCst) {
-                self.was_suspended = true;
-                signals::take_default_action(signal);
+            if self.command.is_none() && !received.is_early && self.has_shell() {
+                self.stop_with_leftovers(signal);
             }
         }
     }
 
+    /// Stops after the command's exit. No event reports that the processes it left have stopped.
+    fn stop_with_leftovers(&mut self, signal: Signal) {
+        if !self.is_lingering {
+            // The command may have ignored the signal, and left no process.
+            self.deferred_stop = Some(signal);
+        } else if !self.has_sigcont() {
+            self.was_suspended |= self.signals.stop(signal, Scope::Process);
+        }
+    }
+
+    /// Returns `true` from the arrival of SIGCONT until it is handled.
+    fn has_sigcont(&self) -> bool {
+        self.is_sigcont_queried || self.signals.has_unread_sigcont()
+    }
+
     fn on_sigcont(&mut self, received: Received, watchdog: &Watchdog) {
-        self.has_sigcont.store(false, Ordering::SeqCst);
+        self.is_sigcont_queried = false;
         let has_resumed_job = self
             .suspended_by
             .take()
@@ -131,28 +160,37 @@ impl JobControl {
         if !self.has_shell() || self.command.is_none_or(has_resumed) {
             return;
         }
-        if self.has_sigcont.load(Ordering::SeqCst) {
+        if self.has_sigcont() || !self.suspend(signal, watchdog) {
             self.deferred_stop = Some(signal);
             return;
         }
-        let had_terminal = self.reclaim_terminal();
-        if std::io::stderr().is_terminal() {
-            say!("evermind: stopped; the lock is not extended until the command resumes");
-        }
-        if had_terminal || (self.platform == Platform::Posix && needs_terminal(signal)) {
-            signals::stop_with_group(signal);
-        } else {
-            signals::take_default_action(signal);
-        }
         (self.suspended_by, self.was_suspended) = (Some(signal), true);
-        if had_terminal {
-            self.lend_terminal();
-        }
         // An orphaned process group does not stop. A job that needs the terminal would then be
         // resumed and stopped in a loop, so it waits for a real SIGCONT.
         if !needs_terminal(signal) {
             watchdog.request(&Request::Continue);
         }
+    }
+
+    /// Stops until SIGCONT arrives. Returns `false` if SIGCONT came first.
+    fn suspend(&self, signal: Signal, watchdog: &Watchdog) -> bool {
+        let had_terminal = self.reclaim_terminal();
+        if std::io::stderr().is_terminal() {
+            say!("evermind: stopped; the lock is not extended until the command resumes");
+        }
+        let scope = if had_terminal || (self.platform == Platform::Posix && needs_terminal(signal))
+        {
+            Scope::Group
+        } else {
+            Scope::Process
+        };
+        watchdog.request(&Request::Suspended(true));
+        let has_stopped = self.signals.stop(signal, scope);
+        watchdog.request(&Request::Suspended(false));
+        if had_terminal {
+            self.lend_terminal();
+        }
+        has_stopped
     }
 
     /// Returns `true` if a shell may be there to resume this process.

@@ -1,19 +1,12 @@
-//! Signal handling for `lock run`. Signals are blocked and read with sigwait(3), so that a signal
-//! that the caller ignores stays ignored in this process and in the command.
+//! The kinds of signals, and their default actions.
 
-use std::io;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use nix::errno::Errno;
 use nix::sys::resource::{Resource, setrlimit};
-use nix::sys::signal::{SigSet, Signal, killpg, raise};
-use nix::unistd::getpgrp;
-use tokio::sync::mpsc;
+use nix::sys::signal::{SigSet, Signal, raise};
 
 /// The signals whose default action is to do nothing.
-const HARMLESS: &[Signal] = &[
+pub(super) const HARMLESS: &[Signal] = &[
     Signal::SIGCHLD,
     Signal::SIGCONT,
     Signal::SIGURG,
@@ -40,71 +33,11 @@ pub(super) fn interrupts(signal: Signal) -> bool {
     matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM)
 }
 
-pub(super) struct Signals {
-    received: mpsc::Receiver<Signal>,
-    /// Signals that were blocked at startup. The command inherits this mask.
-    blocked_before: Vec<i32>,
-    /// Set as soon as SIGCONT arrives, even while the main thread is busy.
-    pub(super) has_sigcont: Arc<AtomicBool>,
-}
-
-impl Signals {
-    /// Blocks all signals in this thread, and starts a thread that reads them. Call this before
-    /// starting any other thread, because a new thread inherits the signal mask of its creator.
-    pub(super) fn new() -> io::Result<Self> {
-        let before = SigSet::thread_get_mask()?;
-        let blocked_before = before.iter().map(|signal| signal as i32).collect();
-        // Without a handler, macOS discards these signals even if they are blocked. The handler
-        // also replaces an ignored SIGCHLD, with which the kernel discards exit statuses.
-        for signal in HARMLESS {
-            signal_hook::flag::register(*signal as i32, Arc::default())?;
-        }
-        let set = all_but_ignored();
-        set.thread_block()?;
-        let (sender, received) = mpsc::channel(Signal::iterator().count());
-        let has_sigcont = Arc::new(AtomicBool::new(false));
-        let flag = Arc::clone(&has_sigcont);
-        std::thread::Builder::new()
-            .name("signals".to_owned())
-            .spawn(move || {
-                while let Some(signal) = wait(&set) {
-                    flag.fetch_or(signal == Signal::SIGCONT, Ordering::SeqCst);
-                    let _ = sender.blocking_send(signal);
-                }
-            })?;
-        Ok(Self {
-            received,
-            blocked_before,
-            has_sigcont,
-        })
-    }
-
-    pub(super) fn blocked_before(&self) -> Vec<i32> {
-        self.blocked_before.clone()
-    }
-
-    pub(super) async fn next(&mut self) -> Signal {
-        match self.received.recv().await {
-            Some(received) => received,
-            None => std::future::pending().await,
-        }
-    }
-}
-
-fn wait(set: &SigSet) -> Option<Signal> {
-    loop {
-        match set.wait() {
-            Err(Errno::EINTR) => {}
-            outcome => return outcome.ok(),
-        }
-    }
-}
-
 /// Returns the catchable signals, except for any that were ignored at startup.
 ///
 /// SIGPIPE is excluded, because it results from this process's own writes. So are real-time
 /// signals, which `Signal` cannot represent; they kill this process and, with it, the command.
-fn all_but_ignored() -> SigSet {
+pub(super) fn all_but_ignored() -> SigSet {
     let ignored = ignored();
     let mut set = SigSet::empty();
     for signal in Signal::iterator() {
@@ -142,33 +75,14 @@ pub(super) fn die_of(signal: Signal) -> ExitCode {
     let _ = nix::sys::prctl::set_dumpable(false);
     // Rust's own handler for SIGSEGV uninstalls itself at the first signal.
     for _ in 0..2 {
-        take_default_action(signal);
+        let _ = raise(signal);
+        deliver(signal);
     }
     ExitCode::from(128_u8.saturating_add(u8::try_from(signal as i32).unwrap_or(0)))
 }
 
-/// Raises a signal with its default action, which terminates or stops this process. If the same
-/// signal is already pending, it is delivered only once.
-pub(super) fn take_default_action(signal: Signal) {
-    let _ = raise(signal);
-    deliver(signal);
-}
-
-/// Stops this process and the rest of its group, as the terminal does. Returns after SIGCONT.
-pub(super) fn stop_with_group(signal: Signal) {
-    if signal == Signal::SIGSTOP {
-        let _ = killpg(getpgrp(), Signal::SIGTSTP);
-        let _ = raise(signal);
-        return;
-    }
-    // The signal is pending before the shell sees a stopped job, so an early SIGCONT cancels it.
-    let _ = raise(signal);
-    let _ = killpg(getpgrp(), signal);
-    deliver(signal);
-}
-
 /// Unblocks a pending signal for a moment.
-fn deliver(signal: Signal) {
+pub(super) fn deliver(signal: Signal) {
     let set = SigSet::from(signal);
     let was_blocked = SigSet::thread_get_mask().is_ok_and(|mask| mask.contains(signal));
     let _ = set.thread_unblock();

@@ -13,7 +13,8 @@
 //! - When the guard dies, its end of the socket closes, and the watchdog terminates the job. When
 //!   the watchdog dies, the guard kills the job. When the watchdog is stopped, the guard resumes it.
 //! - When the command stops, the guard stops too, so that the shell takes over. When the command
-//!   dies of a signal, so does the guard.
+//!   resumes or exits, the watchdog resumes the guard. When the command dies of a signal, so does
+//!   the guard.
 //! - A signal to the guard is meant for the command, and a signal to the guard's process group for
 //!   the whole job. The canary, a member of that group, tells the difference.
 //!

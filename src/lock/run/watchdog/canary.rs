@@ -38,8 +38,10 @@ pub(in crate::lock) struct Received {
 /// The guard's handle to the canary. Dropping it kills that process.
 pub(in crate::lock) struct Canary {
     pub(super) helper: Helper,
-    /// The unanswered queries, at most one for each signal.
+    /// Each signal at most once, in the order of their last arrivals.
     pending: VecDeque<Received>,
+    /// The signals in `pending` that await an answer, in the order of their queries.
+    unanswered: VecDeque<Signal>,
 }
 
 impl Canary {
@@ -50,32 +52,42 @@ impl Canary {
         Ok(Self {
             helper: Helper::start(command)?,
             pending: VecDeque::new(),
+            unanswered: VecDeque::new(),
         })
     }
 
     /// Asks whether the canary has received `signal` too. As in the kernel, a signal is merged with
-    /// an equal signal that is still pending.
+    /// an equal signal that is still pending. It moves to the end, because the last of SIGTSTP and
+    /// SIGCONT decides whether the job runs.
     pub(in crate::lock) fn ask(&mut self, signal: Signal, is_early: bool) {
-        if self.pending.iter().all(|query| query.signal != signal) {
-            let _ = self.helper.socket().write_all(&[signal as u8]);
-            self.pending.push_back(Received {
-                signal,
-                is_for_group: false,
-                is_early,
-            });
+        let index = self.pending.iter().position(|it| it.signal == signal);
+        if let Some(earlier) = index.and_then(|index| self.pending.remove(index)) {
+            self.pending.push_back(earlier);
+            return;
         }
+        let _ = self.helper.socket().write_all(&[signal as u8]);
+        self.unanswered.push_back(signal);
+        self.pending.push_back(Received {
+            signal,
+            is_for_group: false,
+            is_early,
+        });
     }
 
     /// Waits for the next answer. If the canary has died, no signal is for the group. Cancel safe.
     pub(in crate::lock) async fn next(&mut self) -> Received {
-        let Some(mut received) = self.pending.front().copied() else {
+        let Some(first) = self.pending.front().map(|received| received.signal) else {
             return std::future::pending().await;
         };
-        let mut answer = [0];
-        self.helper.read(&mut answer).await;
-        self.pending.pop_front();
-        received.is_for_group = answer == [1];
-        received
+        while self.unanswered.contains(&first) {
+            let mut answer = [0];
+            self.helper.read(&mut answer).await;
+            let signal = self.unanswered.pop_front();
+            if let Some(received) = self.pending.iter_mut().find(|it| Some(it.signal) == signal) {
+                received.is_for_group = answer == [1];
+            }
+        }
+        self.pending.pop_front().expect("a signal is pending")
     }
 }
 

@@ -58,6 +58,8 @@ pub(in crate::lock) enum Request {
     SignalGroup(i32),
     /// Resume the command if it is stopped.
     Continue,
+    /// While true, `lock run` stops with the command: resume it unless the command is stopped.
+    Suspended(bool),
     /// Terminate the processes that the command has left.
     StopLingering,
 }

@@ -17,7 +17,7 @@ use nix::unistd::{dup2_stdin, dup2_stdout, getsid};
 use super::child;
 use super::link::Link;
 use super::messages::Event;
-use super::supervisor::Supervisor;
+use super::supervisor::{Supervisor, TICK};
 use crate::lock::run::platform;
 
 pub(in crate::lock) fn run() -> Result<ExitCode, Failure> {
@@ -54,7 +54,12 @@ fn supervise() -> io::Result<()> {
         wait(&link, &sigchld, supervisor.time_to_next_step());
     };
     if link.is_open {
-        link.finish(&Event::Done(leftovers));
+        link.report(&Event::Done(leftovers));
+        // The guard kills this process when it reads the event. Until then it may still stop.
+        while link.is_open {
+            wait(&link, &sigchld, TICK);
+            supervisor.step_after_end(&mut link);
+        }
     } else {
         say!("warning: terminated the command, because the process that held its lock has died");
         leftovers.warn();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::{Pid, getppid, getsid};
+use rustix::process::WaitStatus;
 
 use super::child;
 use super::link::Link;
@@ -23,6 +24,9 @@ pub(super) struct RunningJob {
     forwarded: SigSet,
     pub(super) members: Members,
     pub(super) has_command_exited: bool,
+    is_command_stopped: bool,
+    /// True while the guard has stopped with the command, or is about to.
+    pub(super) is_guard_suspended: bool,
 }
 
 impl RunningJob {
@@ -34,6 +38,8 @@ impl RunningJob {
             forwarded: SigSet::empty(),
             members: Members::new(platform, Some(command)),
             has_command_exited: false,
+            is_command_stopped: false,
+            is_guard_suspended: false,
         }
     }
 
@@ -46,15 +52,19 @@ impl RunningJob {
             }
         });
         if let Some(status) = newest {
-            if status.continued() {
-                self.resume_guard(timeout);
-            } else if let Some(signal) = status.stopping_signal() {
+            self.is_command_stopped = status.stopped();
+            if let Some(signal) = status.stopping_signal() {
                 link.report(&Event::Stopped(signal));
             } else if let Some(signal) = status.terminating_signal() {
                 self.on_exit(Exit::Signal(signal), link, timeout);
             } else if let Some(code) = status.exit_status() {
                 self.on_exit(Exit::Code(code), link, timeout);
             }
+        }
+        // The guard may stop after the command has resumed, so one attempt is not enough.
+        let is_guard_behind = self.is_guard_suspended && !self.is_command_stopped;
+        if is_guard_behind || newest.is_some_and(WaitStatus::continued) {
+            self.resume_guard(timeout);
         }
         self.members.are_gone(has_children) && self.has_command_exited
     }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use evermind_client::Moment;
-use nix::sys::signal::Signal;
-use nix::unistd::Pid;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, getppid};
 
 use super::link::Link;
 use super::messages::{Event, Request, Start};
@@ -16,7 +16,7 @@ use crate::lock::run::processes::Process;
 use crate::lock::run::schedule::{KillSchedule, SHORT_GRACE};
 
 /// Maximum sleep between lease checks. A system suspend pauses the poll(2) timeout, but not leases.
-const TICK: Duration = Duration::from_millis(200);
+pub(super) const TICK: Duration = Duration::from_millis(200);
 /// Poll interval while the job is ending; no event reports that a process group is empty.
 const TICK_AT_THE_END: Duration = Duration::from_millis(10);
 /// Maximum interval between two lists of the processes that the command has left.
@@ -78,6 +78,19 @@ impl Supervisor {
         (is_gone || self.advance(link)).then(|| std::mem::take(&mut self.leftovers))
     }
 
+    /// Resumes a guard that has stopped with a job that has ended.
+    pub(super) fn step_after_end(&mut self, link: &mut Link) {
+        let guard = getppid();
+        for request in link.requests() {
+            if matches!(request, Request::Suspended(_)) {
+                self.handle(&request);
+            }
+        }
+        if link.is_open && self.job.is_guard_suspended {
+            let _ = kill(guard, Signal::SIGCONT);
+        }
+    }
+
     pub(super) fn time_to_next_step(&self) -> Duration {
         match self.phase {
             Phase::Running => TICK.min(self.schedule.term_at().left()),
@@ -100,6 +113,7 @@ impl Supervisor {
                     self.schedule = schedule;
                 }
             }
+            Request::Suspended(is_suspended) => self.job.is_guard_suspended = is_suspended,
             // Only SIGKILL may follow: SIGCONT would let the job work without the lock.
             _ if timeout.is_zero() => {}
             Request::Signal(signal) => {

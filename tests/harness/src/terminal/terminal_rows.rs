@@ -11,6 +11,8 @@ use super::Step::{Elsewhere, HangUp, Key, Resize, See, State, Type};
 
 pub(super) const CTRL_C: u8 = 0x03;
 const CTRL_D: u8 = 0x04;
+const CTRL_Q: u8 = 0x11;
+const CTRL_S: u8 = 0x13;
 pub(super) const CTRL_Z: u8 = 0x1a;
 const CTRL_BACKSLASH: u8 = 0x1c;
 
@@ -278,6 +280,55 @@ pub(super) const ROWS: &[Row] = &[
             State('S'),
             Elsewhere("echo 1 >go"),
             See("rc=0"),
+        ],
+    ),
+    // Ctrl-S delays the wrapper's message by 100 ms, between its decision to stop and the stop.
+    terminal(
+        "SIGCONT arrives before the wrapper has stopped",
+        &[
+            Type("$RUN sh -c \"$SLEEPER\" & echo $! >run.pid"),
+            State('S'),
+            Elsewhere("ready run.pid"),
+            Key(CTRL_S),
+            Elsewhere("read run <run.pid; kill -TSTP $run; nap; nap; kill -CONT $run; sleep 0.2"),
+            Key(CTRL_Q),
+            State('S'),
+        ],
+    ),
+    terminal(
+        "the command resumes before the wrapper has stopped",
+        &[
+            Type("$RUN sh -c \"$SLEEPER\" &"),
+            State('S'),
+            Key(CTRL_S),
+            Elsewhere("read pid <pid; kill -STOP $pid; nap; kill -CONT $pid; sleep 0.2"),
+            Key(CTRL_Q),
+            Type("sleep 0.1; becomes $! S; say runs"),
+            See("runs"),
+        ],
+    ),
+    terminal(
+        "the command dies before the wrapper has stopped",
+        &[
+            Type("$RUN sh -c \"$SLEEPER\" &"),
+            State('S'),
+            Key(CTRL_S),
+            Elsewhere("read pid <pid; kill -STOP $pid; nap; kill -KILL $pid"),
+            Key(CTRL_Q),
+            Type("fate $!"),
+            See("the command is gone"),
+        ],
+    ),
+    terminal(
+        "a second SIGCONT cancels a stop of the wrapper",
+        &[
+            Type("$RUN sh -c \"$SLEEPER\" &"),
+            State('S'),
+            Type("echo $! >run.pid"),
+            Elsewhere(
+                "ready run.pid; read run <run.pid; for s in CONT TSTP CONT; do kill -$s $run; read -t 0.005 <>never; done; sleep 0.3",
+            ),
+            State('S'),
         ],
     ),
     terminal(
