@@ -22,9 +22,10 @@ fn shell_jobs_behave_as_under_flock() {
 /// Compares `lock run` with `reference`, with and without the features of Linux.
 fn compare(reference: Reference, posix_excuses: Excuses) {
     let cluster = TestCluster::start();
+    // A stopped job is not extended, so the lease must outlast the slowest step of a row.
     let runner = |key_and_flags: &str, excuses| Runner {
         prefix: format!(
-            "{} lock run {key_and_flags} --lease 5s --",
+            "{} lock run {key_and_flags} --lease 30s --",
             EVERMIND.display()
         ),
         env: vec![

@@ -84,7 +84,8 @@ impl<'a> Shell<'a> {
             dir,
             missed: Vec::new(),
         };
-        shell.line("stty -echo; . ./lib.sh; say at the prompt");
+        // Without `noflsh`, Ctrl-C discards output that has not been read yet.
+        shell.line("stty -echo noflsh; . ./lib.sh; say at the prompt");
         shell.see("at the prompt");
         shell.text.lock().unwrap().clear();
         shell

@@ -118,6 +118,7 @@ pub(super) const ROWS: &[Row] = &[
             State('S'),
             Key(CTRL_C),
             See("first"),
+            State('S'),
             Key(CTRL_C),
             State('-'),
             Type("say rc=$?"),
@@ -250,7 +251,9 @@ pub(super) const ROWS: &[Row] = &[
     terminal(
         "Ctrl-Z without a shell that could continue it",
         &[
-            Type("exec $RUN sh -c 'echo $$ >pid; . ./lib.sh; ready go; say on; sleep 1'"),
+            Type(
+                "mkfifo go; exec $RUN sh -c 'echo $$ >pid; . ./lib.sh; read line <go; say on; sleep 1'",
+            ),
             State('S'),
             Key(CTRL_Z),
             Elsewhere("echo 1 >go"),
