@@ -11,6 +11,7 @@ mod outcome;
 mod platform;
 mod process_table;
 mod processes;
+mod ps;
 mod schedule;
 pub(crate) mod session;
 mod signal_reader;

@@ -41,7 +41,9 @@ pub(super) struct Guard<'a> {
     watchdog: Watchdog,
     canary: Canary,
     control: JobControl,
-    command: Option<Pid>,
+    has_started: bool,
+    /// The known process groups of a job that has its own.
+    groups: Vec<Pid>,
     /// True once a signal has asked the job to end.
     was_interrupted: bool,
     outcome: RunOutcome,
@@ -81,7 +83,8 @@ impl<'a> Guard<'a> {
             watchdog: Watchdog::start(&start, &begun.set, unset)?,
             canary,
             control,
-            command: None,
+            has_started: false,
+            groups: Vec::new(),
             was_interrupted: false,
             outcome: RunOutcome::default(),
         })
@@ -118,7 +121,7 @@ impl<'a> Guard<'a> {
             }
         }
         drop(self.canary);
-        self.outcome.leftovers.stuck = self.watchdog.kill_with_job(self.command);
+        self.outcome.leftovers.stuck = self.watchdog.kill_with_job(&self.groups);
         let why = "the watchdog process has died";
         self.outcome.lost.get_or_insert_with(|| why.to_owned());
         Ok(self.outcome)
@@ -140,9 +143,11 @@ impl<'a> Guard<'a> {
                     .hint("try again later"));
             }
             Event::Started(pid) => {
-                self.command = Some(Pid::from_raw(pid));
+                self.has_started = true;
+                self.groups = vec![Pid::from_raw(pid)];
                 self.control.on_start(Pid::from_raw(pid));
             }
+            Event::Groups(groups) => self.groups = groups.into_iter().map(Pid::from_raw).collect(),
             Event::Stopped(signal) => {
                 if let Ok(signal) = Signal::try_from(signal) {
                     self.control.on_stop(signal, &self.watchdog);
@@ -173,7 +178,7 @@ impl<'a> Guard<'a> {
     fn on_arrival(&mut self, signal: Signal) {
         self.control.on_arrival(signal);
         if signal != Signal::SIGCHLD {
-            self.canary.ask(signal, self.command.is_none());
+            self.canary.ask(signal, !self.has_started);
         }
         if self.control.is_lingering && signals::interrupts(signal) {
             self.outcome.interrupt(signal);

@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use evermind_client::Moment;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 use super::platform::Platform;
-use super::process_table::{self, LAST_READ_TIMEOUT, ProcessStat};
+use super::process_table::{self, ProcessStat};
 use super::processes::Process;
 
 /// Maximum time to wait for processes to exit after SIGKILL.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time for which a job stays stopped before SIGKILL, while ps(1) finds its other groups.
+const FREEZE_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) enum Members {
     /// The descendants of a subreaper, which no process can leave.
@@ -22,11 +25,11 @@ pub(super) enum Members {
 }
 
 impl Members {
-    /// Returns the job of `command`, a descendant of this process.
-    pub(super) fn new(platform: Platform, command: Option<Pid>) -> Self {
+    /// Returns the job below this process. `groups` are its known process groups.
+    pub(super) fn new(platform: Platform, groups: &[Pid]) -> Self {
         match platform {
             Platform::Linux => Self::Descendants(Pid::this()),
-            Platform::Posix => Self::Groups(command.into_iter().collect()),
+            Platform::Posix => Self::Groups(groups.iter().copied().collect()),
         }
     }
 
@@ -45,13 +48,8 @@ impl Members {
     /// Returns the live processes. After `timeout`, each process group is listed as one process.
     pub(super) fn list(&mut self, timeout: Duration) -> Vec<ProcessStat> {
         let mut found = match self {
-            Self::Descendants(top) => {
-                let table = process_table::read(Platform::Linux, timeout);
-                with_descendants(table, |stat| stat.parent == *top)
-            }
-            Self::Groups(groups) => {
-                update_groups(groups, process_table::read(Platform::Posix, timeout))
-            }
+            Self::Descendants(top) => descendants(*top, |_| {}),
+            Self::Groups(groups) => update_groups(groups, process_table::from_ps(timeout)),
         };
         found.retain(|stat| !stat.has_exited);
         found
@@ -83,16 +81,48 @@ impl Members {
 
     /// Sends SIGKILL to all processes, and returns them.
     pub(super) fn kill(&mut self) -> Vec<ProcessStat> {
-        // The job must not work while `ps` runs. SIGKILL would orphan its children in other groups
-        // before they are found.
-        if let Self::Groups(groups) = self {
-            for group in groups.iter() {
-                let _ = killpg(*group, Signal::SIGSTOP);
+        let mut targets = match self {
+            Self::Descendants(top) => descendants(*top, |stat| {
+                let _ = kill(stat.pid(), Signal::SIGKILL);
+            }),
+            Self::Groups(groups) => {
+                let found = freeze(groups);
+                signal_all(groups, Signal::SIGKILL);
+                found
             }
-        }
-        let targets = self.list(LAST_READ_TIMEOUT);
-        self.signal(&targets, Signal::SIGKILL);
+        };
+        targets.retain(|stat| !stat.has_exited);
         targets
+    }
+}
+
+/// Visits and returns the descendants of the subreaper `top`.
+fn descendants(top: Pid, visit: impl Fn(&ProcessStat)) -> Vec<ProcessStat> {
+    process_table::walk(top, &visit).unwrap_or_else(|| {
+        let found = with_descendants(process_table::from_proc(), |stat| stat.parent == top);
+        found.iter().for_each(visit);
+        found
+    })
+}
+
+/// Stops `groups` and the groups of their descendants, and returns their members. SIGKILL would
+/// orphan the children in other groups before they are found.
+fn freeze(groups: &mut BTreeSet<Pid>) -> Vec<ProcessStat> {
+    let until = Moment::now().plus(FREEZE_TIMEOUT);
+    loop {
+        let stopped = groups.clone();
+        signal_all(&stopped, Signal::SIGSTOP);
+        let found = update_groups(groups, process_table::from_ps(until.left()));
+        // A group that ran during the listing may have created another group.
+        if groups.is_subset(&stopped) || until.left().is_zero() {
+            return found;
+        }
+    }
+}
+
+fn signal_all(groups: &BTreeSet<Pid>, signal: Signal) {
+    for group in groups {
+        let _ = killpg(*group, signal);
     }
 }
 
@@ -107,7 +137,10 @@ fn exists(group: Pid) -> bool {
 }
 
 /// Returns the members of `groups` and their descendants, and adds the descendants' groups.
-fn update_groups(groups: &mut BTreeSet<Pid>, table: Vec<ProcessStat>) -> Vec<ProcessStat> {
+pub(super) fn update_groups(
+    groups: &mut BTreeSet<Pid>,
+    table: Vec<ProcessStat>,
+) -> Vec<ProcessStat> {
     let mut found = with_descendants(table, |stat| groups.contains(&stat.group));
     // A group that an outsider leads, such as the caller's group, must not be signalled.
     let pids: BTreeSet<_> = found.iter().map(ProcessStat::pid).collect();

@@ -1,23 +1,19 @@
 //! The processes of the machine, read from /proc or from ps(1).
 
-use std::fs;
-use std::io::{self, Read as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
+use std::{fs, io};
 
-use evermind_client::Moment;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::Pid;
 
 use super::platform::Platform;
 use super::processes::Process;
+use super::ps::Ps;
 
 /// Maximum time to wait for ps(1).
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time to wait for it before a job is terminated. A process that this list misses escapes.
-pub(super) const LAST_READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of times that a walk starts again, for processes that were orphaned meanwhile.
+const WALKS_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProcessStat {
@@ -59,6 +55,11 @@ impl ProcessStat {
         })
     }
 
+    /// Parses the output of [`Ps`].
+    pub(super) fn parse_table(output: &str) -> Vec<Self> {
+        output.lines().filter_map(Self::parse_ps).collect()
+    }
+
     fn parse_ps(line: &str) -> Option<Self> {
         let mut fields = line.split_whitespace();
         let mut number = || fields.next()?.parse().ok();
@@ -76,14 +77,48 @@ impl ProcessStat {
 }
 
 /// Returns all processes, or none if they cannot be read within `timeout`.
-pub(super) fn read(platform: Platform, timeout: Duration) -> Vec<ProcessStat> {
-    if platform == Platform::Posix {
-        return ps(&["-A"], timeout).unwrap_or_default();
-    }
+pub(super) fn from_ps(timeout: Duration) -> Vec<ProcessStat> {
+    ps(&["-A"], timeout).unwrap_or_default()
+}
+
+/// Returns all processes, on Linux.
+pub(super) fn from_proc() -> Vec<ProcessStat> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries
         .filter_map(|entry| ProcessStat::of(entry.file_name().to_str()?.parse().ok()?))
         .collect()
+}
+
+/// Returns the descendants of the subreaper `top`, and visits each as soon as it is found. Reads no
+/// other process, because each read may wait until that process is scheduled. Returns `None` if the
+/// kernel lacks `CONFIG_PROC_CHILDREN`.
+pub(super) fn walk(top: Pid, visit: impl Fn(&ProcessStat)) -> Option<Vec<ProcessStat>> {
+    fs::metadata(format!("/proc/{top}/task/{top}/children")).ok()?;
+    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+    for _ in 0..WALKS_MAX {
+        let mut queue: VecDeque<_> = children(top).filter(|pid| seen.insert(*pid)).collect();
+        if queue.is_empty() {
+            break;
+        }
+        while let Some(pid) = queue.pop_front() {
+            if let Some(stat) = ProcessStat::of(pid) {
+                queue.extend(children(stat.pid()).filter(|pid| seen.insert(*pid)));
+                visit(&stat);
+                found.push(stat);
+            }
+        }
+    }
+    Some(found)
+}
+
+fn children(parent: Pid) -> impl Iterator<Item = i32> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task"));
+    threads.into_iter().flatten().flatten().flat_map(|thread| {
+        let list = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        list.split_whitespace()
+            .flat_map(str::parse)
+            .collect::<Vec<i32>>()
+    })
 }
 
 /// Returns `None` if the state of the process cannot be read within `timeout`.
@@ -96,43 +131,8 @@ pub(super) fn is_stopped(platform: Platform, pid: Pid, timeout: Duration) -> Opt
 }
 
 fn ps(selection: &[&str], timeout: Duration) -> io::Result<Vec<ProcessStat>> {
-    let until = Moment::now().plus(timeout);
-    let (reader, writer) = io::pipe()?;
-    let columns = ["pid=", "ppid=", "pgid=", "stat=", "ucomm="];
-    let mut child = Command::new("/bin/ps")
-        .args(selection)
-        .args(columns.into_iter().flat_map(|column| ["-o", column]))
-        .env_clear()
-        .process_group(0)
-        .stdin(Stdio::null())
-        .stdout(writer)
-        .stderr(Stdio::null())
-        .spawn()?;
-    // A `ps` that hangs is not waited for: it may hang in the kernel.
-    let output = read_to_end(reader, until).inspect_err(|_| drop(child.kill()))?;
-    child.wait()?;
-    let output = String::from_utf8_lossy(&output);
-    Ok(output.lines().filter_map(ProcessStat::parse_ps).collect())
-}
-
-fn read_to_end(mut reader: io::PipeReader, until: Moment) -> io::Result<Vec<u8>> {
-    let mut output = Vec::new();
-    let mut bytes = [0; 4096];
-    loop {
-        let timeout = PollTimeout::try_from(until.left()).unwrap_or(PollTimeout::ZERO);
-        match poll(
-            &mut [PollFd::new(reader.as_fd(), PollFlags::POLLIN)],
-            timeout,
-        ) {
-            Ok(0) => return Err(io::ErrorKind::TimedOut.into()),
-            Ok(_) => match reader.read(&mut bytes)? {
-                0 => return Ok(output),
-                count => output.extend_from_slice(&bytes[..count]),
-            },
-            Err(nix::errno::Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let output = Ps::start(selection)?.output(timeout)?;
+    Ok(ProcessStat::parse_table(&output))
 }
 
 #[cfg(test)]
@@ -140,14 +140,14 @@ fn read_to_end(mut reader: io::PipeReader, until: Moment) -> io::Result<Vec<u8>>
 mod tests {
     use super::*;
 
-    fn from_proc(state: char, threads: u32) -> ProcessStat {
+    fn parsed(state: char, threads: u32) -> ProcessStat {
         let line = format!("12 (a) (b) c) {state} 3 4 {}{threads} 0", "0 ".repeat(14));
         ProcessStat::parse_proc(&line).unwrap()
     }
 
     #[test]
     fn a_name_with_parentheses_is_parsed() {
-        let found = from_proc('T', 1);
+        let found = parsed('T', 1);
         assert_eq!(found.process.to_string(), "12 (a) (b) c)");
         assert_eq!((found.parent.as_raw(), found.group.as_raw()), (3, 4));
         assert!(found.is_stopped);
@@ -160,13 +160,20 @@ mod tests {
 
     #[test]
     fn a_process_runs_until_its_last_thread_has_exited() {
-        assert!(from_proc('Z', 1).has_exited);
-        assert!(!from_proc('Z', 2).has_exited);
+        assert!(parsed('Z', 1).has_exited);
+        assert!(!parsed('Z', 2).has_exited);
     }
 
     #[test]
-    fn a_silent_writer_is_not_waited_for() {
-        let (reader, _writer) = io::pipe().unwrap();
-        assert!(read_to_end(reader, Moment::now()).is_err());
+    fn a_walk_finds_the_child_of_any_thread() {
+        let mut child = std::process::Command::new("sleep")
+            .arg("60")
+            .spawn()
+            .unwrap();
+        let found = walk(Pid::this(), |_| {});
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let is_child = |stat: &ProcessStat| stat.process.pid == child.id().cast_signed();
+        assert!(found.is_none_or(|found| found.iter().any(is_child)));
     }
 }

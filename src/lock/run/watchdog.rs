@@ -20,7 +20,7 @@
 //!
 //! With POSIX alone, the job is a process group. The guard forwards both kinds of signal, and lends
 //! the terminal to that group. ps(1) finds the descendants that have left the group, as long as
-//! their parents live; the group itself is killed on time even if `ps` fails.
+//! their parents live; the groups that are known are stopped on time even if `ps` fails.
 //!
 //! On Linux the watchdog and the guard are subreapers, so every process of the job stays below
 //! them, and is found in /proc. The job therefore stays in the guard's process group, as if `env`
@@ -36,6 +36,7 @@ mod messages;
 mod process;
 mod running;
 mod supervisor;
+mod tracker;
 
 pub(in crate::lock) use canary::{Canary, Received, run as run_canary};
 pub(in crate::lock) use handle::Watchdog;

@@ -5,6 +5,8 @@ mod in_session;
 mod job;
 #[cfg(target_os = "linux")]
 mod other_user;
+#[cfg(target_os = "linux")]
+mod slow_ps;
 mod supervision;
 
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -23,6 +23,7 @@ pub(in crate::lock) struct Watchdog {
     helper: Helper,
     platform: Platform,
     received: Vec<u8>,
+    has_died: bool,
 }
 
 impl Watchdog {
@@ -53,6 +54,7 @@ impl Watchdog {
             helper,
             platform: start.platform,
             received: Vec::new(),
+            has_died: false,
         })
     }
 
@@ -63,7 +65,10 @@ impl Watchdog {
                 return Some(event);
             }
             let mut bytes = [0; 1024];
-            let count = self.helper.read(&mut bytes).await?;
+            let Some(count) = self.helper.read(&mut bytes).await else {
+                self.has_died = true;
+                return None;
+            };
             self.received.extend_from_slice(&bytes[..count]);
         }
     }
@@ -83,18 +88,25 @@ impl Watchdog {
     }
 
     /// Sends SIGKILL to the watchdog and to the job. Returns the processes that survive.
-    pub(in crate::lock) fn kill_with_job(mut self, command: Option<Pid>) -> Vec<Process> {
+    pub(in crate::lock) fn kill_with_job(mut self, groups: &[Pid]) -> Vec<Process> {
+        let mut members = Members::new(self.platform, groups);
         // The watchdog's exit orphans the job's process group. If that group were already stopped,
-        // it would get SIGHUP, and die before its children in other groups are found.
+        // it would get SIGHUP, and die before its children in other groups are found. So a
+        // watchdog that is only late is killed after the job.
+        if !self.has_died {
+            members.kill();
+        }
         if let Some(pid) = self.helper.kill()
             && self.platform == Platform::Posix
         {
             await_exit(pid);
         }
-        let mut members = Members::new(self.platform, command);
-        let until = Moment::now().plus(KILL_TIMEOUT);
+        let mut first_kill_at = None;
         while !members.are_gone(child::reap_all(|_, _| {})) {
             let left = members.kill();
+            let until = first_kill_at
+                .get_or_insert_with(Moment::now)
+                .plus(KILL_TIMEOUT);
             if are_unkillable(&left) || Moment::now() >= until {
                 return left.into_iter().map(|stat| stat.process).collect();
             }

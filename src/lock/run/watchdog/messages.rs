@@ -72,6 +72,8 @@ pub(in crate::lock) enum Event {
     /// The command was not started, because the lease was about to expire.
     Late,
     Stopped(i32),
+    /// The known process groups of the job have changed to these.
+    Groups(Vec<i32>),
     /// The lease was not extended in time: SIGTERM was sent to the command and its descendants.
     Terminating,
     /// The command exited, or was killed by a signal.

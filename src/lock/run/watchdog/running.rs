@@ -36,7 +36,7 @@ impl RunningJob {
             command,
             session,
             forwarded: SigSet::empty(),
-            members: Members::new(platform, Some(command)),
+            members: Members::new(platform, &[command]),
             has_command_exited: false,
             is_command_stopped: false,
             is_guard_suspended: false,

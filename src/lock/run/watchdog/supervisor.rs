@@ -9,9 +9,10 @@ use nix::unistd::{Pid, getppid};
 use super::link::Link;
 use super::messages::{Event, Request, Start};
 use super::running::RunningJob;
+use super::tracker::GroupTracker;
 use crate::lock::run::leftovers::Leftovers;
 use crate::lock::run::members::{KILL_TIMEOUT, are_unkillable};
-use crate::lock::run::process_table::{LAST_READ_TIMEOUT, ProcessStat, READ_TIMEOUT};
+use crate::lock::run::process_table::{ProcessStat, READ_TIMEOUT};
 use crate::lock::run::processes::Process;
 use crate::lock::run::schedule::{KillSchedule, SHORT_GRACE};
 
@@ -38,6 +39,7 @@ enum Phase {
 
 pub(super) struct Supervisor {
     job: RunningJob,
+    tracker: GroupTracker,
     schedule: KillSchedule,
     grace: Duration,
     linger: Duration,
@@ -52,6 +54,7 @@ impl Supervisor {
     pub(super) fn new(start: &Start, command: Pid, session: Pid) -> Self {
         Self {
             job: RunningJob::new(start.platform, command, session),
+            tracker: GroupTracker::new(command),
             schedule: start.schedule,
             grace: start.grace,
             linger: start.linger,
@@ -75,6 +78,8 @@ impl Supervisor {
             self.lose();
             link.report(&Event::Terminating);
         }
+        self.tracker
+            .step(&mut self.job.members, self.schedule.term_at(), link);
         (is_gone || self.advance(link)).then(|| std::mem::take(&mut self.leftovers))
     }
 
@@ -136,14 +141,15 @@ impl Supervisor {
         self.is_lost = true;
         let kill_at = self.schedule.kill_at();
         if !kill_at.left().is_zero() {
-            // SIGTERM would kill the parents that lead to unlisted processes. So a slow `ps` may
-            // use up the grace period, and then only SIGKILL follows.
-            let timeout = kill_at.left().min(LAST_READ_TIMEOUT);
+            // SIGTERM would kill the parents that lead to unlisted processes. So if `ps` is too
+            // slow, only SIGKILL follows. The guard may shorten a long grace period meanwhile.
+            let timeout = kill_at.left().min(SHORT_GRACE);
+            let until = Moment::now().plus(timeout);
             let targets = match self.phase {
                 Phase::Running | Phase::Lingering { .. } => self.job.members.list(timeout),
                 _ => self.job.list(timeout).1,
             };
-            if kill_at.left() > TICK_AT_THE_END {
+            if until.left() > TICK_AT_THE_END {
                 self.job.terminate(&targets);
             }
         }
@@ -163,7 +169,7 @@ impl Supervisor {
                 };
             }
             Phase::Lingering { since, .. } if now >= since.plus(self.linger) => {
-                let (left, _) = self.job.list(self.timeout());
+                let left = self.list_leftovers();
                 self.job.terminate(&left);
                 self.leftovers.terminated = names(left);
                 (self.phase, self.next_list_at) = (Phase::Terminating { since: now }, now);
@@ -180,7 +186,9 @@ impl Supervisor {
             }
             Phase::Terminating { since } if now >= self.kill_at(since) => {
                 self.leftovers.killed = names(self.kill());
-                self.phase = Phase::Killing { since: now };
+                self.phase = Phase::Killing {
+                    since: Moment::now(),
+                };
             }
             Phase::Lingering { since, .. } | Phase::Terminating { since }
                 if now >= self.next_list_at =>
@@ -203,6 +211,13 @@ impl Supervisor {
         false
     }
 
+    /// Returns the processes to terminate or kill while the lock is held. Waits longer for `ps`,
+    /// because an unlisted group escapes when its parent dies.
+    fn list_leftovers(&mut self) -> Vec<ProcessStat> {
+        let timeout = SHORT_GRACE.min(self.schedule.term_at().left() / 2);
+        self.job.list(timeout.max(self.timeout())).0
+    }
+
     fn kill_at(&self, terminated_at: Moment) -> Moment {
         if self.is_lost {
             self.schedule.kill_at()
@@ -216,7 +231,7 @@ impl Supervisor {
         if self.is_lost {
             return self.job.kill();
         }
-        let (left, _) = self.job.list(self.timeout());
+        let left = self.list_leftovers();
         self.job.members.signal(&left, Signal::SIGKILL);
         left
     }

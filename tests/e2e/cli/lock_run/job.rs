@@ -43,32 +43,32 @@ impl Job {
     ) {
         thread::scope(|scope| {
             for platform in [None, Some("--posix-only")] {
-                let job = Self {
-                    node: Node::new(answers),
-                    dir: tempfile::tempdir().unwrap(),
-                };
-                let mut command = evermind();
-                command
-                    .args([
-                        "lock",
-                        "run",
-                        "k",
-                        "--api-key",
-                        "evk",
-                        "--url",
-                        &job.node.url,
-                    ])
-                    .args(flags.split(' ').chain(platform))
-                    .args(["--", "bash", "-c", &format!("{LIBRARY}{script}")])
-                    .current_dir(&job.dir)
-                    .process_group(0);
+                let flags = flags.split(' ').chain(platform);
+                let (job, guard) = Self::start(evermind(), answers, flags, script);
                 let check = &check;
                 thread::Builder::new()
                     .name(platform.unwrap_or("default").to_owned())
-                    .spawn_scoped(scope, move || check(&job, Running::start(command)))
+                    .spawn_scoped(scope, move || check(&job, guard))
                     .unwrap();
             }
         });
+    }
+
+    /// Starts `script`. `command` runs the binary with the arguments that are added to it.
+    pub(super) fn start<'a>(
+        mut command: Command,
+        answers: Answers,
+        flags: impl IntoIterator<Item = &'a str>,
+        script: &str,
+    ) -> (Self, Running) {
+        let (node, dir) = (Node::new(answers), tempfile::tempdir().unwrap());
+        command
+            .args(["lock", "run", "k", "--api-key", "evk", "--url", &node.url])
+            .args(flags)
+            .args(["--", "bash", "-c", &format!("{LIBRARY}{script}")])
+            .current_dir(&dir)
+            .process_group(0);
+        (Self { node, dir }, Running::start(command))
     }
 
     /// Waits for the process to start.
@@ -78,11 +78,15 @@ impl Job {
     }
 
     pub(super) fn has_exited(&self, name: &str) -> bool {
+        matches!(self.state(name), None | Some(b'Z'))
+    }
+
+    pub(super) fn state(&self, name: &str) -> Option<u8> {
         let pid = self.pid(name).to_string();
         let ps = Command::new("ps")
             .args(["-o", "stat=", "-p", &pid])
             .output();
-        matches!(ps.unwrap().stdout.trim_ascii(), [] | [b'Z', ..])
+        ps.unwrap().stdout.trim_ascii().first().copied()
     }
 
     pub(super) fn await_exit(&self, name: &str) {
@@ -94,7 +98,11 @@ impl Job {
     }
 
     pub(super) fn stop_work(&self) {
-        fs::write(self.dir.path().join("stop"), "").unwrap();
+        self.create("stop");
+    }
+
+    pub(super) fn create(&self, file: &str) {
+        fs::write(self.dir.path().join(file), "").unwrap();
     }
 
     /// Returns the time from the acquire to the last write of a file.

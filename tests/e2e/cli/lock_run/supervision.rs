@@ -16,14 +16,14 @@ use crate::harness::command::Running;
 use crate::harness::process::evermind;
 use crate::harness::until;
 
-fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
+pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
     match path {
         "/lock/extend" => Some(extended(3_000)),
         _ => obliging(path, body),
     }
 }
 
-fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
+pub(super) fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
     obliging(path, body).filter(|_| path != "/lock/extend")
 }
 
