@@ -1,18 +1,21 @@
 //! The validation that a start, a reload, `serve --check` and `doctor` share. It writes nothing,
 //! locks nothing and binds no port, so it works beside a running node.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use evermind_process::exit::Failure;
+use evermind_lock::names::NodeName;
+use evermind_process::exit::{Failure, NODE_UNFIT};
 use evermind_storage::data_dir::{DataDir, DataDirError, Mark};
 use evermind_storage::disk::{DryRunDisk, RealDisk};
 use evermind_storage::preflight;
 use nix::unistd::{AccessFlags, access};
 
 use super::{ParseUrl, ServeConfig, advertised_url};
+use crate::settings::peer_address::PeerAddress;
 use crate::settings::{Settings, layers};
-use crate::tls::Credentials;
+use crate::tls::{Credentials, Source};
 use crate::{logging, older_copy, unwritable};
 
 /// Validates the settings, and the secrets and certificates that they name.
@@ -45,7 +48,7 @@ pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Fai
     let stored = preflight::check(&DryRunDisk, &config.data_dir)
         .and_then(|()| DataDir::name_of(&RealDisk, &config.data_dir));
     let marker = Mark::Superseded.path_in(&config.data_dir);
-    let error = match (stored, config.place.name) {
+    let error = match (stored, config.place.name.clone()) {
         _ if marker.exists() => DataDirError::Superseded { marker },
         (Err(error), _) => error,
         (Ok(Some(found)), Some(wanted)) if found != wanted => DataDirError::OtherName {
@@ -53,12 +56,39 @@ pub(crate) fn dry_run(settings: Settings, parse_url: ParseUrl) -> Result<(), Fai
             found,
             wanted,
         },
-        _ => return Ok(()),
+        _ => return check_certificate(&config),
     };
     Err(Failure {
         hint: error.hint(),
         ..Failure::caused_by("cannot use --data-dir", &error)
     })
+}
+
+/// Fails if a member's certificate covers neither its name nor its host. Without a DNS lookup, any
+/// seed may be its host. An empty node starts with any certificate, and waits.
+fn check_certificate(config: &ServeConfig) -> Result<(), Failure> {
+    let cluster = DataDir::cluster_of(&RealDisk, &config.data_dir);
+    let (Some(source @ Source::Files(_)), Ok(Some(_))) = (&config.tls, cluster) else {
+        return Ok(());
+    };
+    let place = &config.place;
+    let addresses: Vec<PeerAddress> = match &place.advertise_peer {
+        Some(address) => address.parse().into_iter().collect(),
+        None => place.seeds.clone(),
+    };
+    let hosts = addresses.iter().map(|address| &address.host);
+    let names: BTreeSet<_> = hosts.chain(&place.name).map(NodeName::as_str).collect();
+    let loaded = Credentials::open(source.clone())?.current();
+    let covered = loaded.chain.leaf().peer_names();
+    if names.iter().any(|name| covered.covers(name)) {
+        return Ok(());
+    }
+    let names = Vec::from_iter(names).join(" or ");
+    Err(
+        Failure::new(format!("the TLS certificate does not cover {names}"))
+            .hint("issue a certificate for this node's name, or for its host if it has no name")
+            .code(NODE_UNFIT),
+    )
 }
 
 /// Checks a node's TOML `file` and its environment variables, as `evermind serve --check` does.

@@ -52,7 +52,7 @@ impl Certificate {
     }
 
     /// Returns the names of this certificate, for the peer handshake.
-    pub(super) fn peer_names(&self) -> CertificateNames {
+    pub(crate) fn peer_names(&self) -> CertificateNames {
         CertificateNames {
             names: self.names.clone(),
         }

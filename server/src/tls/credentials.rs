@@ -49,7 +49,7 @@ impl Credentials {
         Ok(())
     }
 
-    pub(super) fn current(&self) -> Arc<Loaded> {
+    pub(crate) fn current(&self) -> Arc<Loaded> {
         let read = self.read.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(&read.1)
     }

@@ -7,9 +7,11 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rcgen::{CertificateParams, KeyPair};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::certificates::own_ca;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::{Answer, Connection, Request};
 use crate::harness::ports::Ports;
@@ -110,6 +112,37 @@ fn the_check_and_doctor_refuse_the_settings_that_a_start_refuses() {
     machine.configure(OLD, &format!("audit-log = '{}'", audit_log.display()));
     assert!(machine.run("serve --check").status.success());
     assert!(!audit_log.exists() && !machine.node.data_dir.exists());
+}
+
+#[test]
+fn the_check_refuses_a_certificate_that_does_not_cover_a_member() {
+    let machine = Machine::new();
+    let check_with = |host: &str| {
+        let (ca, key) = (own_ca("ca"), KeyPair::generate().unwrap());
+        let params = CertificateParams::new([host.to_owned()]).unwrap();
+        let certificate = params.signed_by(&key, &ca).unwrap();
+        let files = [
+            ("tls-cert", certificate.pem()),
+            ("tls-key", key.serialize_pem()),
+            ("tls-ca", ca.pem()),
+        ];
+        let lines = files.map(|(name, pem)| {
+            let path = machine.dir.path().join(name);
+            fs::write(&path, pem).unwrap();
+            format!("{name} = '{}'\n", path.display())
+        });
+        machine.configure(OLD, &lines.concat());
+        machine.run("serve --check")
+    };
+    assert!(check_with("other.example").status.success());
+    machine.configure(OLD, "");
+    machine.node.start();
+    machine.bootstrap(OLD);
+    check_with("other.example").failed(78, "does not cover 127.0.0.1");
+    // Release 0.2.0 stored no name for a member with `--node-id`.
+    fs::remove_file(machine.node.data_dir.join("member")).unwrap();
+    check_with("other.example").failed(78, "does not cover 127.0.0.1");
+    assert!(check_with("127.0.0.1").status.success());
 }
 
 #[test]
