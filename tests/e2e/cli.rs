@@ -21,4 +21,5 @@ mod streams;
 mod terminal;
 #[cfg(target_os = "linux")]
 mod top;
+mod upgrade;
 mod waiting;
