@@ -77,7 +77,7 @@ fn commands_under_one_lock_never_overlap() {
         "echo in $$ >> {0}; sleep 0.05; echo out $$ >> {0}",
         file.display()
     );
-    let flags = ["--lease", "5s", "--wait", "60s"];
+    let flags = ["--lease", "30s", "--wait", "60s"];
     let contenders: Vec<Running> = (0..8)
         .map(|_| Running::start(lock_run(&cluster, "job", &flags, &script)))
         .collect();

@@ -64,8 +64,8 @@ fn the_rest_of_the_minimum_hold_delays_the_next_grant() {
 
 #[test]
 fn the_lock_is_extended_by_the_time_that_has_passed() {
-    let node = Node::new(obliging);
-    let ended = node.run(&["--lease", "1s", "--", "sleep", "1.5"]);
+    let node = Node::new(supervision::healthy);
+    let ended = node.run(&["--lease", "3s", "--", "sleep", "4.5"]);
     assert!(ended.status.success(), "{ended:?}");
     let seen = node.seen.lock().unwrap();
     let extends: Vec<u64> = seen
@@ -76,7 +76,7 @@ fn the_lock_is_extended_by_the_time_that_has_passed() {
     assert!(extends.len() >= 3, "{extends:?}");
     // About a third of the lease, and never more than all of it.
     assert!(
-        extends.iter().all(|by| (200..=1000).contains(by)),
+        extends.iter().all(|by| (600..=3000).contains(by)),
         "{extends:?}"
     );
 }
@@ -108,7 +108,7 @@ fn the_command_is_terminated_when_the_lock_is_lost() {
             _ => (404, json!({ "code": "lock_not_found", "message": "gone" })),
         })
     });
-    let ended = node.run(&["--lease", "1s", "--", "sleep", "600"]);
+    let ended = node.run(&["--lease", "6s", "--", "sleep", "600"]);
     ended.failed(LOST, "error: the lock was lost: gone");
     assert_eq!(node.paths(), ["acquire", "extend", "release"]);
 }
@@ -155,9 +155,10 @@ fn a_late_grant_is_extended_before_the_command_starts() {
             answer["expiresIn"] = 100.into();
             Some((status, answer))
         }
+        "/lock/extend" => Some(extended(60_000)),
         _ => obliging(path, body),
     });
-    let ended = node.run(&["--lease", "1s", "--", "true"]);
+    let ended = node.run(&["--lease", "1m", "--", "true"]);
     assert!(ended.status.success(), "{ended:?}");
     assert_eq!(node.paths(), ["acquire", "extend", "release"]);
 }

@@ -21,7 +21,8 @@ fn shell_jobs_behave_as_under_flock() {
 
 /// Compares `lock run` with `reference`, with and without the features of Linux.
 fn compare(reference: Reference, posix_excuses: Excuses) {
-    let cluster = TestCluster::start();
+    // The rows can starve three nodes into an election, which adds warnings to their output.
+    let cluster = TestCluster::start_alone();
     // A stopped job is not extended, so the lease must outlast the slowest step of a row.
     let runner = |key_and_flags: &str, excuses| Runner {
         prefix: format!(
@@ -29,7 +30,10 @@ fn compare(reference: Reference, posix_excuses: Excuses) {
             EVERMIND.display()
         ),
         env: vec![
-            ("EVERMIND_BASE_URL".to_owned(), cluster.urls()),
+            (
+                "EVERMIND_BASE_URL".to_owned(),
+                format!("http://{}", cluster.node(1).http),
+            ),
             ("EVERMIND_API_KEY".to_owned(), cluster.api_key.clone()),
         ],
         excuses,

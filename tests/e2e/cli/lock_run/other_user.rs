@@ -63,7 +63,7 @@ impl Bin {
         let mut command = Command::new(self.dir.path().join("evermind"));
         command
             .args(["lock", "run", "k", "--api-key", "evk", "--url", &node.url])
-            .args(["--lease", "2s", "--"])
+            .args(["--lease", "5s", "--"])
             .arg(self.as_root())
             .env_clear()
             .current_dir("/")

@@ -17,12 +17,12 @@ const ENDS_WITHIN: Duration = Duration::from_mins(2);
 pub(super) const LIBRARY: &str = r#"
 say() { echo "@@$*"; }
 # Waits until a file has something in it.
-ready() { local i=0; until [ -s "$1" ]; do sleep 0.02; i=$((i+1)); [ $i -gt 1000 ] && { say "no $1"; return 1; }; done; }
+ready() { local i=0; until [ -s "$1" ]; do sleep 0.02; i=$((i+1)); [ $i -gt 1000 ] && { say "no $1"; return 1; }; done; return 0; }
 state() { sed 's/.*) //; s/ .*//' /proc/$1/stat 2>/dev/null; }
 # Says whether a process ends within 20 s.
 fate() { local i=0 s; while s=$(state $1); [ -n "$s" ] && [ "$s" != Z ]; do sleep 0.02; i=$((i+1)); [ $i -gt 1000 ] && { say "the command lives"; return; }; done; say "the command is gone"; }
 # Waits until a process is in a state.
-becomes() { local i=0; until [ "$(state $1)" = $2 ]; do sleep 0.02; i=$((i+1)); [ $i -gt 1000 ] && { say "not $2 but $(state $1)"; return 1; }; done; }
+becomes() { local i=0; until [ "$(state $1)" = $2 ]; do sleep 0.02; i=$((i+1)); [ $i -gt 1000 ] && { say "not $2 but $(state $1)"; return 1; }; done; return 0; }
 # Starts a command with the dispositions of a shell's foreground.
 start() { env --default-signal=INT,QUIT "$@" & run=$!; }
 # Waits until the shell has seen that its job was stopped.
