@@ -279,7 +279,7 @@ pub(super) const ROWS: &[Row] = &[
             State('S'),
             Elsewhere("ready run.pid; kill -TSTP $(cat run.pid)"),
             State('T'),
-            Elsewhere("kill -CONT $(cat run.pid)"),
+            Elsewhere("becomes $(cat run.pid) T && kill -CONT $(cat run.pid)"),
             State('S'),
             Elsewhere("echo 1 >go"),
             See("rc=0"),
