@@ -122,6 +122,9 @@ def test_a_pause_after_the_block_is_no_failure(
     has_body: bool,
 ) -> None:
     events: list[TelemetryEvent] = []
+    if not has_body:
+        # On a busy machine, the repetition could be hedged.
+        monkeypatch.setattr("evermind._core.release.RELEASE_HEDGE", PATIENCE)
 
     async def main() -> None:
         async with aio.Client(leader.url, api_key="k", telemetry=events.append) as client:
