@@ -15,6 +15,7 @@ from unittest.mock import Mock
 import pytest
 
 from evermind import Client, Lock, Unavailable
+from evermind._runtime.native import start_thread
 
 from .support import PATIENCE, eventually, waiting
 
@@ -158,6 +159,22 @@ def test_a_finalizer_releases_on_a_starting_thread(
     monkeypatch.setattr(threading.Thread, "_set_native_id", lambda _: held.release())
     held._runtime.post(lambda: held._runtime.call_back(bool))
     eventually(lambda: not held.remaining())
+
+
+def test_a_caller_may_have_the_id_of_a_thread_that_has_just_exited(
+    evermind_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start = threading.Thread.start
+
+    def return_late(thread: threading.Thread) -> None:
+        monkeypatch.undo()
+        start(thread)
+        thread.join()
+        monkeypatch.setattr(thread, "_ident", threading.get_ident())
+        assert evermind_client.get("k") is None
+
+    monkeypatch.setattr(threading.Thread, "start", return_late)
+    start_thread("short", bool)
 
 
 def test_the_timer_of_an_interrupted_request_is_harmless(

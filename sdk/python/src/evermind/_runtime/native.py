@@ -42,7 +42,13 @@ def start_thread(name: str, target: Callable[[], object]) -> threading.Thread | 
     if green_library():
         original("_thread", "start_new_thread")(target, ())
         return None
-    thread = threading.Thread(target=target, name=name, daemon=True)
+
+    def run() -> None:
+        # The thread may exit, and another may get its id, before `start` has returned.
+        _starting.discard(threading.current_thread())
+        target()
+
+    thread = threading.Thread(target=run, name=name, daemon=True)
     try:
         _starting.add(thread)
         thread.start()
