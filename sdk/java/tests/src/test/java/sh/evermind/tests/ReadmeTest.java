@@ -7,7 +7,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.regex.Pattern;
-import java.util.stream.Collectors;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.junit.DevCluster;
@@ -24,15 +23,17 @@ class ReadmeTest {
     cluster
         .caFile()
         .ifPresent(file -> builder.environment().put("EVERMIND_CA_FILE", file.toString()));
-    Process process = builder.start();
+    // Warnings on a busy machine could fill a pipe, which would keep the JVM from exiting.
+    Path log = Files.createTempFile("evermind-test-", ".log");
+    Process process = builder.redirectOutput(log.toFile()).start();
     try {
-      // The output is far smaller than a pipe's buffer.
       int status = process.waitFor();
-      String output = process.inputReader().lines().collect(Collectors.joining("\n"));
+      String output = String.join("\n", Files.readAllLines(log));
       assertEquals(0, status, output);
       return output;
     } finally {
       process.destroyForcibly();
+      Files.delete(log);
     }
   }
 
