@@ -78,7 +78,7 @@ impl HedgedCall<'_> {
         if is_successor && self.in_flight.len() >= OPEN_MAX {
             self.in_flight.remove(0);
         }
-        let Some(node) = self.next_node() else {
+        let Some(node) = self.next_node(is_retry) else {
             self.postpone(now);
             return Ok(());
         };
@@ -138,7 +138,7 @@ impl HedgedCall<'_> {
     }
 
     /// Selects the node for a retry or a hedge. `None` if the call has enough open requests.
-    fn next_node(&self) -> Option<Arc<Node>> {
+    fn next_node(&self, is_retry: bool) -> Option<Arc<Node>> {
         let route = &self.nodes.route;
         let has_room = self.in_flight.len() < OPEN_MAX;
         if self.wait().is_some() && !has_room {
@@ -149,7 +149,11 @@ impl HedgedCall<'_> {
                 .last()
                 .is_some_and(|latest| std::ptr::eq(latest, request))
         };
+        let waiting = self.in_flight.iter().filter(|it| it.ticket.is_waiting());
+        let is_covered = waiting.count() > 1;
         self.unused_node()
+            // Otherwise every waiter would retry a dead node for ever, and send no successor.
+            .filter(|node| !(is_retry && is_covered && route.is_slow(node)))
             // A wait keeps its position only if a new request arrives before the old request ends.
             .or_else(|| {
                 self.node_without(|request| !request.ticket.is_waiting() || is_latest(request))

@@ -166,6 +166,19 @@ async fn a_wait_survives_a_proxy_that_cuts_its_requests() {
 }
 
 #[tokio::test]
+async fn the_successor_of_a_wait_passes_a_dead_node() {
+    let first = Node::new(vec![Step::Silence, Step::Answer(200, GRANTED)]).await;
+    let second = Node::new(vec![Step::Silence, Step::Answer(200, GRANTED)]).await;
+    let dead = Node::new(vec![]).await;
+    let mut client = client(&[&first, &second, &dead]);
+    // Its first successor is due after 4 s instead of 12 s.
+    client.role = Role::Candidate;
+    let request = waiting(Duration::from_mins(3));
+    client.acquire(&request).await.unwrap();
+    assert!(dead.seen().len() <= 2, "{}", dead.seen().len());
+}
+
+#[tokio::test]
 async fn a_wait_has_requests_at_two_nodes() {
     let frozen = Node::new(vec![Step::Silence]).await;
     let good = Node::new(vec![Step::Late(Duration::from_secs(2), GRANTED)]).await;
