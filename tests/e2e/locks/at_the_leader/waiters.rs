@@ -65,12 +65,10 @@ fn keep_their_positions(signal: Signal) {
     cluster.leader_among(&[leader % 3 + 1, (leader + 1) % 3 + 1]);
     std::thread::sleep(Duration::from_secs(sized(5, 30)));
     let after = runtime.block_on(queue(&clients[0]));
-    let kept = before
-        .iter()
-        .filter(|it| after.binary_search(it).is_ok())
-        .count();
-    println!("{signal}: {kept} of {} kept their tickets", before.len());
-    assert_eq!(kept, before.len());
+    let is_lost = |position: &usize| after.binary_search(&before[*position]).is_err();
+    let lost: Vec<_> = (0..before.len()).filter(is_lost).collect();
+    assert!(lost.is_empty(), "lost positions: {lost:?}");
+    println!("{signal}: all {} kept their positions", before.len());
 
     // 3. The grants follow that order.
     let began = Instant::now();
