@@ -43,13 +43,14 @@ impl Client {
             .pending_releases
             .accepted(request.all_keys());
         let spare = (!releases.is_empty()).then(|| request.clone());
-        let mut grant = self.wait(request, until).await;
+        // On the heap, to keep the future of every caller small.
+        let mut grant = Box::pin(self.wait(request, until)).await;
         if let (Some(request), Err(error)) = (spare, &grant)
             && matches!(error.code(), Some(Code::LockHeld | Code::WouldDeadlock))
             && self.may_have_overtaken(&releases, until).await
         {
             let request = request.with_wait(Wait::lasting(until.left()));
-            grant = self.wait(request, until).await;
+            grant = Box::pin(self.wait(request, until)).await;
         }
         let grant = grant.map_err(|error| error.about(keys));
         report.finish(
