@@ -171,10 +171,10 @@ impl Sender<'_> {
                 }
             }
             LeaderHint::Remote { leader, .. } => {
-                forward(writer, self.peers, leader, sequence, &command)
+                forward(writer, self.peers, leader, sequence, &command);
             }
             LeaderHint::NotServing { leader, .. } => {
-                forward_without_reply(self.peers, leader, command)
+                forward_without_reply(self.peers, leader, command);
             }
         }
     }
