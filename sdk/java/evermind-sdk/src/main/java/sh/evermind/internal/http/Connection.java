@@ -12,8 +12,6 @@ import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
 import org.apache.hc.core5.http.HttpEntity;
 import org.apache.hc.core5.http.HttpException;
-import org.apache.hc.core5.http.config.Http1Config;
-import org.apache.hc.core5.http.impl.io.DefaultBHttpClientConnection;
 import org.apache.hc.core5.http.impl.io.HttpRequestExecutor;
 import org.apache.hc.core5.http.protocol.HttpCoreContext;
 import org.apache.hc.core5.io.Closer;
@@ -25,8 +23,6 @@ import sh.evermind.internal.runtime.Moment;
  */
 final class Connection {
   private static final int RESPONSE_BYTES_MAX = 8 << 20;
-  private static final Http1Config LIMITS =
-      Http1Config.custom().setMaxLineLength(16_384).setMaxHeaderCount(128).build();
   private static final HttpRequestExecutor EXECUTOR = new HttpRequestExecutor();
 
   /** The check that the peer has not closed the connection takes 1 ms, so busy ones skip it. */
@@ -39,7 +35,7 @@ final class Connection {
   private static final int TUNNEL_MAX_MS = 5_000;
 
   final Route route;
-  private DefaultBHttpClientConnection http;
+  private HttpStream http;
   private Moment used;
   private volatile Socket socket;
   private volatile boolean isClosed;
@@ -88,7 +84,7 @@ final class Connection {
         return new Response(head, new byte[0]);
       }
       used = Moment.now();
-      isReusable = EXECUTOR.keepAlive(request, head, http, context);
+      isReusable = EXECUTOR.keepAlive(request, head, http, context) && !http.hasSurplus();
       return new Response(head, body);
     } finally {
       if (!isReusable) {
@@ -134,7 +130,7 @@ final class Connection {
     }
     socket.setTcpNoDelay(true);
     socket.setSoTimeout(0);
-    http = new DefaultBHttpClientConnection(LIMITS);
+    http = new HttpStream();
     http.bind(route.usesTls() ? Tls.handshake(tls, socket, route) : socket);
   }
 
