@@ -22,7 +22,9 @@ use crate::request::acceptance::Acceptance;
 pub(super) fn is_requested(request: &Request<Body>) -> bool {
     let values = request.headers().get_all(PREFER).iter();
     let mut names = values
-        .flat_map(|value| value.to_str().unwrap_or_default().split(','))
+        // Every other part is a quoted value, which may contain commas.
+        .flat_map(|value| value.to_str().unwrap_or_default().split('"').step_by(2))
+        .flat_map(|unquoted| unquoted.split(','))
         .filter_map(|preference| preference.split([';', '=']).next());
     names.any(|name| name.trim().eq_ignore_ascii_case(RESPOND_ASYNC))
         && request.version() >= Version::HTTP_11

@@ -98,6 +98,9 @@ async fn only_a_holder_that_asks_with_1_to_60_s_left_is_accepted() {
     let other = json!({ "key": "a", "uuid": "other" });
     assert!(status(&server, RELEASE, &[PREFER], &other).await >= 400);
     assert_eq!(status(&server, RELEASE, &[], &release).await, 200);
+    let release = hold(&server, "a", 5_000).await;
+    let quoted = r#"prefer: x="a,respond-async,b""#;
+    assert_eq!(status(&server, RELEASE, &[quoted], &release).await, 200);
 }
 
 #[tokio::test]
