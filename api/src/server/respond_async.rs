@@ -51,6 +51,8 @@ pub(super) async fn respond(
     let mut response = ok(Body::from_stream(body.flatten_stream()));
     *response.status_mut() = StatusCode::ACCEPTED;
     let headers = response.headers_mut();
+    // Otherwise nginx holds the head back until the body arrives.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC));
     headers.insert(
         ACCEPTED_AT,

@@ -71,6 +71,7 @@ async fn the_head_precedes_the_commit_and_the_body_is_the_outcome() {
         }
         let head = Reply::parse(&head);
         assert_eq!(head.status, 202);
+        assert_eq!(head.header("x-accel-buffering"), Some("no"));
         assert_eq!(head.header("preference-applied"), Some("respond-async"));
         assert!(head.header("evermind-cluster").is_some());
 
