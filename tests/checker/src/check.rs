@@ -34,6 +34,14 @@ pub enum Check {
     SettledWait,
     /// A restored cluster keeps the leases in its backup, ends all sessions, and holds off grants.
     Restore,
+    /// A release is accepted only from a holder whose grant has 1 to 60 s left.
+    Acceptance,
+    /// Within a term, an operation that is sent after an acceptance follows the release.
+    AcceptedOrder,
+    /// An accepted release commits unless its term ends, even if its client disconnects.
+    AcceptedCommit,
+    /// An accepted release waits for the next operation, for at most 2 ms, unless it has a waiter.
+    AcceptedHold,
     /// Every acknowledged operation is in the committed log.
     Durability,
     /// The order of the log agrees with real time.
@@ -70,7 +78,7 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 33] = [
         Self::MutualExclusion,
         Self::TokenUnique,
         Self::TokenOrder,
@@ -84,6 +92,10 @@ impl Check {
         Self::ForcedReleaseReport,
         Self::SettledWait,
         Self::Restore,
+        Self::Acceptance,
+        Self::AcceptedOrder,
+        Self::AcceptedCommit,
+        Self::AcceptedHold,
         Self::Durability,
         Self::RealTimeOrder,
         Self::FullLease,
@@ -122,6 +134,10 @@ impl Check {
             Self::ForcedReleaseReport => ("K2", "reported forced release"),
             Self::SettledWait => ("N", "settled wait"),
             Self::Restore => ("R", "restore"),
+            Self::Acceptance => ("A0", "acceptance"),
+            Self::AcceptedOrder => ("A1", "order after an acceptance"),
+            Self::AcceptedCommit => ("A2", "commit after an acceptance"),
+            Self::AcceptedHold => ("A3", "hold after an acceptance"),
             Self::Durability => ("W0", "durability"),
             Self::RealTimeOrder => ("W1", "real-time order"),
             Self::FullLease => ("W2", "full lease"),
@@ -175,7 +191,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X D1 D2 H K1 K2 N R W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
+            "M F1 F2 Q L X D1 D2 H K1 K2 N R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

@@ -47,6 +47,8 @@ pub struct Health {
     /// Maximum time from a client's FIN or RST to the removal of its wait or undelivered grant, in
     /// ms.
     pub leaves_ms: u64,
+    /// Maximum time for which a node's task waits for the CPU, in ms; 0 in simulation.
+    pub stall_ms: u64,
 }
 
 /// The interval between two expiry entries in the log.
@@ -62,6 +64,7 @@ impl Health {
             notifies_ms: 50 + 2 * transit_ms,
             ends_at_once: ends_at_once.max(1),
             leaves_ms: 1_000 + transit_ms,
+            stall_ms: 0,
         }
     }
 
@@ -71,6 +74,7 @@ impl Health {
             answers_ms: 1_000,
             notifies_ms: 1_050,
             leaves_ms: 2_000,
+            stall_ms: 1_000,
             ..Self::new(periods, 10, 1_000)
         }
     }

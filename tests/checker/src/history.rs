@@ -2,6 +2,7 @@
 //!
 //! All times come from one monotonic clock: the recording process's or the simulator's.
 
+pub mod acceptance;
 pub mod clocks;
 pub mod grants;
 pub mod inspection;
@@ -21,6 +22,7 @@ use std::sync::{Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::acceptance::Acceptance;
 use self::inspection::Inspection;
 use self::options::Options;
 use self::sessions::{OpenSession, SessionOp};
@@ -272,6 +274,9 @@ pub struct Details {
     /// The holder that a read returned, if its fields were recorded.
     #[serde(default)]
     pub holder: Option<HolderView>,
+    /// The acceptance of a release, if the client saw one.
+    #[serde(default)]
+    pub acceptance: Option<Acceptance>,
 }
 
 /// The fields of a read that describe the oldest holder.

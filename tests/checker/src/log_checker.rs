@@ -1,6 +1,7 @@
 //! The log checker: takes the committed log as the order of all operations, and checks every reply
 //! and every replica against it. Takes O(n log n) in the length of the log and of the history.
 
+mod acceptances;
 mod answers;
 mod coverage;
 mod deadlocks;
@@ -23,6 +24,7 @@ use std::collections::BTreeMap;
 
 use evermind_lock::command::{LicenceId, NodeId};
 
+use self::acceptances::Acceptances;
 use self::events::Snapshots;
 use crate::check::Check;
 use crate::committed::Committed;
@@ -48,8 +50,8 @@ pub struct FinalState {
     pub health: Option<Health>,
 }
 
-/// Checks a history against the committed log: W0 to W5, Q, L, E, LH and DL, and in healthy periods
-/// T2, T3 and T5.
+/// Checks a history against the committed log: W0 to W5, A0 to A2, Q, L, E, LH and DL, and in
+/// healthy periods A3, T2, T3 and T5.
 ///
 /// Every request must be recorded, including requests without a reply. The log must extend past the
 /// last request.
@@ -65,7 +67,11 @@ pub fn check_log(
         ..Verdict::default()
     };
     let mut snapshots = Snapshots::new(history);
-    let replay = replay::run(history, committed, &mut snapshots, &mut verdict);
+    let mut acceptances = Acceptances::new(history);
+    let replay = replay::run(history, committed, &mut verdict, |at, replay| {
+        snapshots.look(at.log_index, &replay.model);
+        acceptances.look(at.log_index, at.term, &replay.model, &replay.names);
+    });
     exactly_once::check_unknown(history, &replay, &mut verdict);
     sessions::check(history, &replay, &mut verdict);
     exactly_once::check_stale(history, &replay, &mut verdict);
@@ -74,7 +80,8 @@ pub fn check_log(
     real_time::check_clock(history, &replay, clocks, &mut verdict);
     queue_order::check(history, &replay, &mut verdict);
     queued::check(history, &replay, &mut verdict);
-    reads::check(history, committed, &replay, &mut verdict);
+    acceptances.check(history, &replay, end.health.as_ref(), &mut verdict);
+    reads::check(history, committed, &replay, &acceptances, &mut verdict);
     replicas::check(committed, &replay, end, &mut verdict);
     live_tables::check(committed, &end.live, &mut verdict);
     events::check(history, &replay, &snapshots, &mut verdict);

@@ -12,6 +12,7 @@ use super::replay::Replay;
 use super::{broken, expected_reply};
 use crate::check::Check;
 use crate::committed::Committed;
+use crate::health::is_answered;
 use crate::history::{History, Op, Record, Reply};
 use crate::rules::describe;
 use crate::verdict::Verdict;
@@ -29,6 +30,8 @@ pub(super) struct Answers {
     at: HashMap<u64, Vec<usize>>,
     /// Records whose entry does not exist.
     stray: Vec<usize>,
+    /// Accepted releases, whose replies name no entry.
+    accepted: Vec<usize>,
     messages: Messages,
 }
 
@@ -37,11 +40,16 @@ impl Answers {
     pub(super) fn new(history: &History, committed: &Committed, verdict: &mut Verdict) -> Self {
         let mut at: HashMap<u64, Vec<usize>> = HashMap::new();
         let mut stray = Vec::new();
+        let mut accepted = Vec::new();
         for (number, record) in history.records.iter().enumerate() {
             if record.reply == Reply::Unknown || record.op.is_read() {
                 continue;
             }
             let why = match record.log_index {
+                None if record.details.acceptance.is_some() => {
+                    accepted.push(number);
+                    continue;
+                }
                 None if expected_reply::needs_entry(&record.reply) => "the reply has no log index",
                 None => continue,
                 Some(index)
@@ -64,13 +72,32 @@ impl Answers {
         Self {
             at,
             stray,
+            accepted,
             messages: Messages::default(),
         }
     }
 
-    /// After the replay: assigns operations to the stray records, so that these operations are not
-    /// reported as well.
-    pub(super) fn finish(self, history: &History, replay: &mut Replay<'_>) {
+    /// After the replay: finds the operations of the accepted releases. Also assigns operations to
+    /// the stray records, so that these operations are not reported as well.
+    pub(super) fn finish(
+        mut self,
+        history: &History,
+        replay: &mut Replay<'_>,
+        verdict: &mut Verdict,
+    ) {
+        // As in `check`, the last of several identical requests gets the last operation.
+        self.accepted
+            .sort_by_key(|number| Reverse(history.records[*number].invoked));
+        for number in self.accepted {
+            let record = &history.records[number];
+            if let Some(operation) = accepted_as(record, replay) {
+                claim(replay, operation, number);
+            } else if is_answered(&record.reply) {
+                let what = format!("no entry has this outcome: {}", describe::record(record));
+                broken(verdict, Check::SpecifiedResult, what);
+                self.stray.push(number);
+            }
+        }
         for number in self.stray {
             claim_own(number, &history.records[number], replay);
         }
@@ -146,6 +173,20 @@ impl Answers {
             broken(verdict, Check::SpecifiedResult, what);
         }
     }
+}
+
+/// The operation that follows a record's acceptance in the log, and has the record's reply.
+fn accepted_as(record: &Record, replay: &Replay<'_>) -> Option<OpId> {
+    let after = record.details.acceptance?.index;
+    let is_reply = |reply| expected_reply::is_same(&record.op, &record.reply, reply);
+    let operations = replay.operations_of(record).iter().copied();
+    let fitting = operations.filter(|operation| {
+        let logged = &replay.operations[operation];
+        logged.index > after
+            && logged.release_reply.as_ref().is_some_and(is_reply)
+            && is_free(replay, *operation, record)
+    });
+    fitting.max_by_key(|operation| rank(replay, *operation, record))
 }
 
 /// Returns `true` unless the outcome grants the lock to a different uuid than the reply reports.

@@ -8,7 +8,7 @@ use evermind_lock::command::{
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 
 use crate::history::options::Options;
-use crate::history::{Op, Record};
+use crate::history::{Op, Record, Reply};
 use crate::spec::Model;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +77,8 @@ pub(super) struct Logged {
     pub(super) claimed_by: Option<usize>,
     /// True if this operation, and not an earlier one, granted, extended or released the lock.
     pub(super) took_effect: bool,
+    /// The specified reply, if this is a release.
+    pub(super) release_reply: Option<Reply>,
     /// True if its first outcome was to wait.
     pub(super) was_queued: bool,
     /// True if it was ever detached from its waiter, or its client disconnected.
@@ -143,6 +145,7 @@ impl Logged {
             idempotency: idempotency.as_ref().map(name),
             claimed_by: None,
             took_effect: false,
+            release_reply: None,
             was_queued: false,
             left: false,
             is_stale: false,

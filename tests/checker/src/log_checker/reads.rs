@@ -4,7 +4,10 @@
 //! before the read began, and before every entry requested after the read returned. That state is
 //! also no older than the state of an earlier read. The reply must match one state within these
 //! bounds; usually there are few.
+//!
+//! An acceptance counts like a reply, if its release was committed in the same term.
 
+use super::acceptances::{Acceptances, Promises};
 use super::replay::Replay;
 use super::{broken, real_time};
 use crate::check::Check;
@@ -27,9 +30,10 @@ pub(super) fn check(
     history: &History,
     committed: &Committed,
     replay: &Replay<'_>,
+    acceptances: &Acceptances<'_>,
     verdict: &mut Verdict,
 ) {
-    let mut coming = reads(history, replay);
+    let mut coming = reads(history, replay, &acceptances.promises(replay));
     if coming.is_empty() {
         return;
     }
@@ -73,7 +77,7 @@ pub(super) fn check(
 }
 
 /// Every read that returned a state.
-fn reads<'a>(history: &'a History, replay: &Replay<'_>) -> Vec<Read<'a>> {
+fn reads<'a>(history: &'a History, replay: &Replay<'_>, promises: &Promises) -> Vec<Read<'a>> {
     let returned = real_time::first_return(history, replay);
     let requested = real_time::last_request(history, replay);
     let has_state = |record: &&Record| {
@@ -86,9 +90,10 @@ fn reads<'a>(history: &'a History, replay: &Replay<'_>) -> Vec<Read<'a>> {
         let had_returned = |number: &Option<usize>| {
             number.is_some_and(|number| history.records[number].returned < record.invoked)
         };
+        let accepted = promises.oldest_state(record);
         Read {
             record,
-            from: returned.partition_point(had_returned),
+            from: returned.partition_point(had_returned).max(accepted),
             until: requested.partition_point(|requested| *requested <= record.returned),
             expected: None,
         }

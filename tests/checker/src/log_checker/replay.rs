@@ -6,13 +6,14 @@ use evermind_lock::command::{Action, Command, OpId};
 use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::IdentityId;
 use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal};
+use evermind_lock::table::EntryContext;
 
 use super::answers::{Answers, Candidate};
-use super::broken;
 use super::coverage::Coverage;
-use super::events::{Events, Snapshots};
-use super::logged::{Logged, Names, logged_uuid};
+use super::events::Events;
+use super::logged::{Logged, LoggedOp, Names, logged_uuid};
 use super::sessions::{self, Decided};
+use super::{broken, expected_reply};
 use crate::check::Check;
 use crate::committed::{Committed, CommittedEntry};
 use crate::history::{History, Record};
@@ -84,11 +85,12 @@ impl Replay<'_> {
     }
 }
 
+/// Replays the log, and calls `look` after each entry.
 pub(super) fn run<'a>(
     history: &'a History,
     committed: &Committed,
-    snapshots: &mut Snapshots<'_>,
     verdict: &mut Verdict,
+    mut look: impl FnMut(EntryContext, &Replay<'a>),
 ) -> Replay<'a> {
     let mut answers = Answers::new(history, committed, verdict);
     let mut replay = Replay {
@@ -99,12 +101,12 @@ pub(super) fn run<'a>(
         ..Replay::default()
     };
     for entry in committed.iter() {
-        let index = entry.at.log_index;
+        let at = entry.at;
         let candidates = replay.apply(entry, verdict);
-        answers.check(index, &candidates, history, &mut replay, verdict);
-        snapshots.look(index, &replay.model);
+        answers.check(at.log_index, &candidates, history, &mut replay, verdict);
+        look(at, &replay);
     }
-    answers.finish(history, &mut replay);
+    answers.finish(history, &mut replay, verdict);
     replay
 }
 
@@ -286,6 +288,9 @@ impl Replay<'_> {
                 outcome,
                 Outcome::Granted(_) | Outcome::Extended { .. } | Outcome::Released
             );
+            if logged.op == LoggedOp::Release {
+                logged.release_reply = expected_reply::reply(outcome);
+            }
             logged.took_effect = is_effect && !repeated;
             self.returned(operation);
         }

@@ -2,6 +2,7 @@
 //! breaks.
 #![allow(clippy::unwrap_used)]
 
+mod acceptances;
 mod accepted;
 mod actions;
 mod deadlocks;
