@@ -138,6 +138,8 @@ impl Run {
                 record.node == HOME
                     && record.op == Op::Release
                     && record.reply == Reply::Released
+// The leader holds an accepted release on purpose.
+&& record.details.acceptance.is_none()
                     && record.invoked.0 / 1_000 >= from_us
             });
             at_home

@@ -137,6 +137,8 @@ fn unreasonable(history: &History, bootstrapped_us: u64) -> Option<String> {
         Reply::Refused {
             status: 423 | 429, ..
         } if record.uuid.starts_with(FIRST) => true,
+        // The body after an acceptance names no entry. The log checker finds it.
+        Reply::Refused { .. } if record.details.acceptance.is_some() => false,
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
             503 | 429 => false,
             // The operator may have revoked the key.
