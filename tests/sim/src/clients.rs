@@ -126,6 +126,12 @@ impl Clients {
                 clients.working.fetch_sub(1, Ordering::Relaxed);
             });
         }
+        let (clients, rng) = (self.clone(), self.rng.named("scoped calls"));
+        self.working.fetch_add(1, Ordering::Relaxed);
+        tokio::spawn(async move {
+            workload::scoped_calls::work(&clients, 1_500, rng).await;
+            clients.working.fetch_sub(1, Ordering::Relaxed);
+        });
         let rng = self.rng.named("watchers");
         for number in 0..rng.between(0, 2) {
             let clients = self.clone();

@@ -266,9 +266,16 @@ impl Inner {
             return;
         };
         let (from, to) = connection.direction(side);
+        let is_nearby = connection.is_nearby;
         let due = self.due(from, to);
+        let is_instant = is_nearby && due.is_some_and(|due| due < self.now_us + SLOW_US);
+        let due = if is_instant { Some(self.now_us) } else { due };
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.push(side, due, what);
+        }
+        // The clients run after the nodes, so they can still read it in this step.
+        if is_instant && to == CLIENTS {
+            self.deliver(id, side);
         }
     }
 

@@ -218,9 +218,6 @@ impl Machine {
             }
         };
         process.seen().node = Some(node.clone());
-        // The seeds in `mutants.toml` were recorded with this draw. Without it, every later random
-        // number would differ. Remove it when they are recorded again.
-        let _ = getrandom::fill(&mut [0; 4]);
         let app = App::new(node.clone(), Limits::default(), Access::default());
         app.reload(admin, MetricsAccess::Off, None);
         tokio::select! {

@@ -101,6 +101,31 @@ impl Exchange<'_> {
         }
     }
 
+    /// Sends operations of the first API key as a batch of their own, and repeats none.
+    pub(super) async fn ask_as_batch(
+        &mut self,
+        node: HostId,
+        questions: &mut [Question],
+        within: Duration,
+    ) -> Vec<Reply> {
+        let clients = self.clients;
+        let member = |question: &Question| {
+            let operation = question.batch_operation(&clients.numbering);
+            let operation = operation.expect("a batch can hold this operation");
+            Member::new(operation, question.prefers_async, within)
+        };
+        let (members, results): (_, Vec<_>) = questions.iter().map(member).unzip();
+        let api_key = clients.issued.api_key_of(false);
+        self.send_batch(node, &api_key.secret, members).await;
+        let mut replies = Vec::new();
+        for (question, result) in questions.iter_mut().zip(results) {
+            let result = result.await.expect("every member is answered");
+            let answer = result.read(question);
+            replies.push(self.record(result.sent, question, api_key.clone(), answer));
+        }
+        replies
+    }
+
     /// Sends an operation in the open batch of its API key, or in a new batch to `node`. An
     /// operation that cannot be batched is sent alone. Repeats a queued acquire as a single request,
     /// or returns `None` to abandon it.
@@ -115,7 +140,7 @@ impl Exchange<'_> {
             return Some(self.ask(node, question, within).await);
         };
         let api_key = clients.issued.api_key_of(question.tenant);
-        let (member, result) = Member::new(operation, within);
+        let (member, result) = Member::new(operation, question.prefers_async, within);
         if batches.join(&api_key.secret, member) {
             sleep(Duration::from_millis(batches.rng.between(1, GATHER_MS_MAX))).await;
             let members = batches.state().open.remove(&api_key.secret);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_checker::history::acceptance::Acceptance;
 use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Details, HolderView, Moment, NoReply, Record, Reply};
 use http::{HeaderName, Method, Request, Response, StatusCode, header};
@@ -11,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -57,6 +59,8 @@ pub(super) struct Parts {
     pub(super) status: u16,
     pub(super) retry_after_s: Option<u64>,
     pub(super) log_index: Option<u64>,
+    /// True if the response was an acceptance. `status` then comes from its body.
+    pub(super) is_accepted: bool,
 }
 
 impl Parts {
@@ -69,6 +73,7 @@ impl Parts {
             status: response.status().as_u16(),
             retry_after_s: number(header::RETRY_AFTER),
             log_index: number(HeaderName::from_static("evermind-log-index")),
+            is_accepted: false,
         }
     }
 }
@@ -81,6 +86,14 @@ pub(super) struct Sent {
     /// Time at which the connection was opened.
     pub(super) connected: Moment,
     pub(super) is_batched: bool,
+    pub(super) acceptance: Option<Acceptance>,
+}
+
+/// A client's reaction to the next acceptance.
+pub(super) struct OnAcceptance {
+    pub(super) notify: oneshot::Sender<()>,
+    /// True if the client closes the connection instead of reading the body.
+    pub(super) disconnects: bool,
 }
 
 pub(super) struct Answer {
@@ -103,7 +116,8 @@ impl Answer {
     }
 
     pub(super) fn read(question: &mut Question, parts: Parts, body: &Value) -> Self {
-        let (reply, malformed) = question.read(parts.status, parts.retry_after_s, body);
+        let (reply, malformed) =
+            question.read(parts.status, parts.retry_after_s, parts.is_accepted, body);
         Self {
             no_reply: (reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown),
             holder: matches!(reply, Reply::Held(_)).then(|| HolderView::of(body)),
@@ -134,6 +148,10 @@ pub(super) struct Exchange<'a> {
     pub(super) clients: &'a Clients,
     number: u64,
     open: Option<Open>,
+    is_nearby: bool,
+    /// True if the last request was answered with `Evermind-Prefer`.
+    pub(super) is_preferred: bool,
+    pub(super) on_acceptance: Option<OnAcceptance>,
 }
 
 impl<'a> Exchange<'a> {
@@ -142,6 +160,17 @@ impl<'a> Exchange<'a> {
             clients,
             number,
             open: None,
+            is_nearby: false,
+            is_preferred: false,
+            on_acceptance: None,
+        }
+    }
+
+    /// Creates an exchange whose connections are [nearby](crate::net::SimStream::make_nearby).
+    pub(super) fn nearby(clients: &'a Clients, number: u64) -> Self {
+        Self {
+            is_nearby: true,
+            ..Self::new(clients, number)
         }
     }
 
@@ -152,19 +181,12 @@ impl<'a> Exchange<'a> {
         question: &mut Question,
         within: Duration,
     ) -> Reply {
-        let invoked = self.clients.now();
         let api_key = self.clients.issued.api_key_of(question.tenant);
         let request = question.request(&api_key.secret, &self.clients.numbering);
-        let (response, connected) = self.exchange(node, request, within).await;
+        let (response, sent) = self.exchange(node, request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {
             Answer::read(question, parts, &body)
         });
-        let sent = Sent {
-            node,
-            invoked,
-            connected,
-            is_batched: false,
-        };
         self.record(sent, question, api_key, answer)
     }
 
@@ -200,11 +222,12 @@ impl<'a> Exchange<'a> {
                 settles: question.settles.clone(),
                 fence_from: question.fence_from,
                 holder: answer.holder,
+                acceptance: sent.acceptance,
             },
         };
         trace!(
             self.clients.trace,
-            "client {} at node {}{}: {:?} {} {} {:?} {:?} -> {:?} {:?} {:?}",
+            "client {} at node {}{}: {:?} {} {} {:?} {:?} -> {:?} {:?} {:?} {:?}",
             self.number,
             sent.node,
             if sent.is_batched { " in a batch" } else { "" },
@@ -215,7 +238,8 @@ impl<'a> Exchange<'a> {
             record.details.options,
             record.reply,
             record.log_index,
-            record.details.no_reply
+            record.details.no_reply,
+            sent.acceptance
         );
         // Other replies may be sent before the cluster has registered the client.
         if matches!(
@@ -259,30 +283,53 @@ impl<'a> Exchange<'a> {
         });
     }
 
-    /// Sends a request and reads its JSON response, or disconnects after this time. Also returns the
-    /// time at which the connection was opened.
+    /// Sends a request and reads its JSON response, or disconnects after this time.
     pub(super) async fn exchange(
         &mut self,
         node: HostId,
         request: Request<Full<Bytes>>,
         within: Duration,
-    ) -> (Result<(Parts, Value), NoReply>, Moment) {
+    ) -> (Result<(Parts, Value), NoReply>, Sent) {
         let invoked = self.clients.now();
+        let prefers_async = request.headers().contains_key("prefer");
+        let mut acceptance = None;
+        self.is_preferred = false;
         let response = timeout(within, async {
-            let response = self.send(node, request).await?;
-            let parts = Parts::of(&response);
-            let body = response.into_body().collect().await.ok()?.to_bytes();
-            Some((parts, serde_json::from_slice(&body).unwrap_or(Value::Null)))
+            let response = self.send(node, request).await;
+            let response = response.ok_or(NoReply::ConnectionClosed)?;
+            let mut parts = Parts::of(&response);
+            let headers = response.headers();
+            self.is_preferred = headers.contains_key("evermind-prefer");
+            if prefers_async {
+                let header = |name: &str| headers.get(name)?.to_str().ok();
+                acceptance = Acceptance::of(parts.status, header, self.clients.now());
+            }
+            if let Some(reaction) = self.on_acceptance.take_if(|_| acceptance.is_some()) {
+                let _ = reaction.notify.send(());
+                if reaction.disconnects {
+                    return Err(NoReply::Disconnected);
+                }
+            }
+            let body = response.into_body().collect().await;
+            let body = body.map_err(|_| NoReply::ConnectionClosed)?.to_bytes();
+            let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
+            if acceptance.is_some() {
+                (parts.status, parts.is_accepted) = (Acceptance::status_of(&body), true);
+            }
+            Ok((parts, body))
         });
-        let response = match response.await {
-            Ok(response) => response.ok_or(NoReply::ConnectionClosed),
-            Err(_) => Err(NoReply::Disconnected),
+        let response = response.await.unwrap_or(Err(NoReply::Disconnected));
+        let sent = Sent {
+            node,
+            invoked,
+            connected: self.open.as_ref().map_or(invoked, |open| open.since),
+            is_batched: false,
+            acceptance,
         };
-        let connected = self.open.as_ref().map_or(invoked, |open| open.since);
         if response.is_err() {
             self.hang_up();
         }
-        (response, connected)
+        (response, sent)
     }
 
     /// Sends any other request. Returns the status and the body, or `None` on timeout.
@@ -319,6 +366,9 @@ impl<'a> Exchange<'a> {
                 .connect(CLIENTS, node, HTTP_PORT)
                 .await
                 .ok()?;
+            if self.is_nearby {
+                stream.make_nearby();
+            }
             let (sender, connection) = handshake(TokioIo::new(stream)).await.ok()?;
             let task = tokio::spawn(async move {
                 // An error shows in the request that was sent on it.

@@ -33,6 +33,8 @@ pub(super) struct Question {
     /// True if the request uses the API key of another tenant.
     pub(super) tenant: bool,
     pub(super) soft_fail: bool,
+    /// True if the request has `Prefer: respond-async`.
+    pub(super) prefers_async: bool,
 }
 
 impl Question {
@@ -49,6 +51,7 @@ impl Question {
             fence_from: None,
             tenant: false,
             soft_fail: false,
+            prefers_async: false,
         }
     }
 
@@ -96,6 +99,9 @@ impl Question {
             .header(header::HOST, "evermind")
             .header(header::AUTHORIZATION, format!("Bearer {secret}"))
             .header(header::CONTENT_TYPE, "application/json");
+        if self.prefers_async {
+            request = request.header("prefer", "respond-async");
+        }
         if let Some(name) = &self.idempotency {
             request = match numbered(name) {
                 Some((client, sequence)) => request
@@ -137,9 +143,12 @@ impl Question {
         &mut self,
         status: u16,
         retry_after_s: Option<u64>,
+        is_accepted: bool,
         body: &Value,
     ) -> (Reply, Option<String>) {
-        let sent = self.sent();
+        let mut sent = self.sent();
+        // `softFail` changes only the status, which an acceptance has already sent.
+        sent.soft_fail &= !is_accepted;
         let (status, malformed) = match reply_format::check(&sent, status, body) {
             Ok(status) => (status, None),
             Err(why) => (status, Some(why)),

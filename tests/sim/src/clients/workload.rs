@@ -17,6 +17,7 @@ use crate::rng::Rng;
 mod bursts;
 mod options;
 mod renewed_waits;
+pub(super) mod scoped_calls;
 mod sessions;
 mod situations;
 
@@ -234,6 +235,7 @@ impl<'a> Client<'a> {
         Question {
             idempotency: self.idempotency(),
             server_uuid: false,
+            prefers_async: op == Op::Release && self.made.is_multiple_of(2),
             op,
             ..question.clone()
         }

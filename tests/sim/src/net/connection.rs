@@ -63,6 +63,8 @@ pub(super) struct Connection {
     hosts: [HostId; 2],
     ends: [End; 2],
     pipes: [Pipe; 2],
+    /// See [`SimStream::make_nearby`](super::SimStream::make_nearby).
+    pub(super) is_nearby: bool,
 }
 
 fn wake(waker: &mut Option<Waker>) {
@@ -77,6 +79,7 @@ impl Connection {
             hosts: [from, to],
             ends: [End::Open; 2],
             pipes: [Pipe::default(), Pipe::default()],
+            is_nearby: false,
         }
     }
 
@@ -211,7 +214,8 @@ impl Connection {
         self.ends[side] = End::Closed;
         let unread = !self.pipes[1 - side].arrived.is_empty();
         self.pipes[1 - side].arrived.clear();
-        Some(if unread { Segment::Reset } else { Segment::End })
+        let resets = unread || (self.is_nearby && side == 0);
+        Some(if resets { Segment::Reset } else { Segment::End })
     }
 
     pub(super) fn is_over(&self) -> bool {

@@ -29,6 +29,14 @@ impl SimStream {
             ended: false,
         }
     }
+
+    /// Shortens a client's round trips on a healthy link to one step, and makes its close a reset.
+    /// Only such a client can react to an acceptance while the leader still holds the release.
+    pub fn make_nearby(&self) {
+        if let Some(connection) = self.net.lock().connections.get_mut(&self.id) {
+            connection.is_nearby = true;
+        }
+    }
 }
 
 impl AsyncRead for SimStream {

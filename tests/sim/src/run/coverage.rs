@@ -9,6 +9,17 @@ use crate::chaos::{Chaos, Kind};
 
 /// Record layouts, batches, bootstraps, client behaviours, events, recoveries and ends of waits.
 const SITUATIONS: &[&str] = &[
+    "accepted release after a disconnect",
+    "accepted release held until the next operation",
+    "accepted release in a batch",
+    "accepted release in a session",
+    "accepted release of a shared lock",
+    "accepted release of permits",
+    "accepted release of several keys",
+    "accepted release outlived its term",
+    "accepted release refused",
+    "accepted release with a waiter",
+    "accepted release with after",
     "action Acquire with options",
     "action CreateApiKey with options",
     "action Extend with options",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use evermind_api::Limits;
 use evermind_checker::history::{NoReply, Op, Reply};
-use http::Method;
+use http::{HeaderValue, Method};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
@@ -20,6 +20,8 @@ const PATH: &str = "/v1/batch";
 /// An operation in an open batch.
 pub(super) struct Member {
     operation: Value,
+    /// True if the batch must have `Prefer: respond-async`, whatever its other operations are.
+    prefers_async: bool,
     /// The client's timeout. The shortest one closes the connection of the whole batch.
     within: Duration,
     result: oneshot::Sender<MemberResult>,
@@ -28,11 +30,13 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(
         operation: Value,
+        prefers_async: bool,
         within: Duration,
     ) -> (Self, oneshot::Receiver<MemberResult>) {
         let (result, receiver) = oneshot::channel();
         let member = Self {
             operation,
+            prefers_async,
             within,
             result,
         };
@@ -77,6 +81,7 @@ impl MemberResult {
                 let parts = Parts {
                     status: u16::try_from(status).unwrap_or_default(),
                     retry_after_s: element["retryAfter"].as_u64(),
+                    is_accepted: false,
                     log_index: element["logIndex"].as_u64(),
                 };
                 Answer::read(question, parts, &element["body"])
@@ -115,11 +120,22 @@ impl Exchange<'_> {
             within = Duration::from_millis(batches.rng.between(1, 12));
         }
         let invoked = clients.now();
-        let (response, connected) = if batches.rng.chance(40) {
+        let (response, mut sent) = if batches.rng.chance(40) {
             let why = timeout(within, self.half_close(node, secret, &body)).await;
-            (Err(why.unwrap_or(NoReply::Disconnected)), invoked)
+            let sent = Sent {
+                node,
+                invoked,
+                connected: invoked,
+                is_batched: true,
+                acceptance: None,
+            };
+            (Err(why.unwrap_or(NoReply::Disconnected)), sent)
         } else {
-            let request = json_request(Method::POST, PATH, Some(&body), secret);
+            let mut request = json_request(Method::POST, PATH, Some(&body), secret);
+            if members.iter().any(|member| member.prefers_async) {
+                let preference = HeaderValue::from_static("respond-async");
+                request.headers_mut().insert("prefer", preference);
+            }
             self.exchange(node, request, within).await
         };
         let mut flaw = None;
@@ -146,12 +162,7 @@ impl Exchange<'_> {
                 vec![Part::Missing(why); count]
             }
         };
-        let sent = Sent {
-            node,
-            invoked,
-            connected,
-            is_batched: true,
-        };
+        sent.is_batched = true;
         let member_count = members.len();
         for (member, part) in members.into_iter().zip(parts) {
             let _ = member.result.send(MemberResult {

@@ -107,7 +107,7 @@ impl Client<'_> {
     }
 
     /// Another operation of the same uuid, which may name any of its keys.
-    fn on_any_key(&mut self, acquire: &Question, op: Op) -> Question {
+    pub(super) fn on_any_key(&mut self, acquire: &Question, op: Op) -> Question {
         let mut question = self.same(acquire, op);
         let keys: Vec<&String> = acquire.options.keys.iter().collect();
         if !keys.is_empty() {

@@ -59,7 +59,7 @@ impl Client<'_> {
         self.ask(&mut question, SHORT).await;
     }
 
-    fn for_session(&self, id: &str, op: SessionOp) -> Question {
+    pub(super) fn for_session(&self, id: &str, op: SessionOp) -> Question {
         let has_body = !matches!(op, SessionOp::ForceClose { .. });
         Question {
             tenant: self.tenant,
