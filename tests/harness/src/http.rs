@@ -195,8 +195,23 @@ impl Connection {
 
     /// Receives the next final response. Interim ones, such as 100 Continue, are skipped.
     pub fn receive(&mut self, deadline: Instant) -> io::Result<Answer> {
+        let head = self.receive_head(deadline)?;
+        self.receive_rest(head, deadline)
+    }
+
+    /// Receives the body that follows `head`, and returns the whole response.
+    pub fn receive_rest(&mut self, head: Answer, deadline: Instant) -> io::Result<Answer> {
+        Ok(Answer {
+            body: self.receive_body(&head, deadline)?,
+            returned: Instant::now(),
+            ..head
+        })
+    }
+
+    /// Receives the next final response without its body.
+    pub fn receive_head(&mut self, deadline: Instant) -> io::Result<Answer> {
         loop {
-            let answer = self.receive_any(deadline)?;
+            let answer = self.receive_any_head(deadline)?;
             if answer.status >= 200 {
                 return Ok(answer);
             }
@@ -227,7 +242,7 @@ impl Connection {
         self.closes_by(deadline) && self.unread.is_empty()
     }
 
-    fn receive_any(&mut self, deadline: Instant) -> io::Result<Answer> {
+    fn receive_any_head(&mut self, deadline: Instant) -> io::Result<Answer> {
         let head_bytes = loop {
             if let Some(end) = find(&self.unread, b"\r\n\r\n") {
                 break self.take(end + 4);
@@ -245,20 +260,17 @@ impl Connection {
             .filter_map(|line| line.split_once(':'))
             .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
             .collect();
-        let mut answer = Answer {
+        Ok(Answer {
             status,
             headers,
             body: Vec::new(),
             invoked: self.invoked,
-            returned: self.invoked,
-        };
-        answer.body = self.receive_body(&answer, deadline)?;
-        answer.returned = Instant::now();
-        Ok(answer)
+            returned: Instant::now(),
+        })
     }
 
     fn receive_body(&mut self, answer: &Answer, deadline: Instant) -> io::Result<Vec<u8>> {
-        if answer.status < 200 || answer.status == 204 || answer.status == 304 {
+        if answer.status == 204 || answer.status == 304 {
             return Ok(Vec::new());
         }
         if let Some(length) = answer.header("content-length") {

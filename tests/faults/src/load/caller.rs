@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use evermind_checker::history::acceptance::Acceptance;
 use evermind_checker::history::numbering::numbered;
 use evermind_checker::history::{Details, HolderView, NoReply, Op, Record, Reply};
 use evermind_harness::http::{Answer, Connection, Request, is_timeout};
@@ -14,7 +15,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::load::Load;
-use crate::load::operation::Operation;
+use crate::load::operation::{Awaits, Operation};
 
 /// Like the SDK, the client retries network errors, 429, 503 and 504 for at most this long.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
@@ -29,6 +30,7 @@ struct Exchange {
     invoked: Instant,
     returned: Instant,
     answer: io::Result<Answer>,
+    acceptance: Option<Acceptance>,
 }
 
 /// A client with one keep-alive connection, to one node at a time.
@@ -77,7 +79,7 @@ impl<'a> Caller<'a> {
         let give_up = Instant::now() + GIVES_UP_AFTER;
         loop {
             let reply = match self.send(operation, operation.answer_within(), false) {
-                Some(record) if is_definite(&record.reply) => return Some(record),
+                Some(record) if is_last(operation, &record) => return Some(record),
                 other => reply_of(other),
             };
             if self.load.is_over() {
@@ -110,7 +112,8 @@ impl<'a> Caller<'a> {
 
     /// Returns `None` if nothing was sent, so that there is nothing to record.
     fn send(&mut self, operation: &Operation, within: Duration, lose: bool) -> Option<Record> {
-        let exchange = self.exchange(operation.request(&self.load.numbering), within)?;
+        let request = operation.request(&self.load.numbering);
+        let exchange = self.exchange(request, operation.awaits, within)?;
         let record = self.record_of(operation, &exchange);
         let mut recorded = record.clone();
         if lose {
@@ -123,11 +126,27 @@ impl<'a> Caller<'a> {
         Some(record)
     }
 
-    fn exchange(&mut self, request: Request, within: Duration) -> Option<Exchange> {
+    fn exchange(&mut self, request: Request, awaits: Awaits, within: Duration) -> Option<Exchange> {
         let (mut connection, connected) = self.connected()?;
-        let request = request.bearer(&self.api_key);
+        let mut request = request.bearer(&self.api_key);
+        if awaits != Awaits::Outcome {
+            request = request.with("Prefer", "respond-async");
+        }
         let invoked = Instant::now();
-        let answer = connection.call(&request, within);
+        let mut acceptance = None;
+        let answer = connection.send(&request.bytes()).and_then(|()| {
+            let head = connection.receive_head(invoked + within)?;
+            let seen = self.load.timeline.at(head.returned);
+            acceptance = Acceptance::of(head.status, |name| head.header(name), seen);
+            if acceptance.is_some() && awaits == Awaits::Acceptance {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            let mut answer = connection.receive_rest(head, invoked + within)?;
+            if acceptance.is_some() {
+                answer.status = Acceptance::status_of(&answer.json());
+            }
+            Ok(answer)
+        });
         // After the last byte of the answer.
         let returned = Instant::now();
         let closing = answer.as_ref().map_or(true, |answer| {
@@ -142,6 +161,7 @@ impl<'a> Caller<'a> {
             invoked,
             returned,
             answer,
+            acceptance,
         })
     }
 
@@ -162,6 +182,7 @@ impl<'a> Caller<'a> {
                 connected: timeline.at(exchange.connected),
                 options: operation.options.clone(),
                 api_key: Some(API_KEY_ID.to_owned()),
+                acceptance: exchange.acceptance,
                 ..Details::default()
             },
         };
@@ -227,10 +248,12 @@ fn reply_of(record: Option<Record>) -> Reply {
     record.map_or(Reply::Unknown, |record| record.reply)
 }
 
-/// Returns `false` if the reply calls for a retry.
-fn is_definite(reply: &Reply) -> bool {
-    match reply {
-        Reply::Unknown => false,
+/// Returns `false` if the record calls for a retry.
+fn is_last(operation: &Operation, record: &Record) -> bool {
+    match &record.reply {
+        Reply::Unknown => {
+            operation.awaits == Awaits::Acceptance && record.details.acceptance.is_some()
+        }
         Reply::Refused { status, .. } => !matches!(status, 429 | 503),
         _ => true,
     }

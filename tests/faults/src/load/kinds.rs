@@ -41,7 +41,15 @@ pub(crate) fn others(history: &History) -> Counts {
         let is_extended = matches!(reply, Reply::Extended { .. });
         let is_released = *reply == Reply::Released;
         let has_after = details.options.after_ms > 0;
+        let is_accepted = details.acceptance.is_some();
+        let has_left = details.no_reply == Some(NoReply::Disconnected);
         [
+            ("accepted release", is_accepted),
+            (
+                "accepted release in a batch",
+                is_accepted && details.is_batched,
+            ),
+            ("accepted release and disconnect", is_accepted && has_left),
             ("keep-alive", is_kept),
             ("release with after", is_released && has_after),
             ("batched keep-alive", is_kept && details.is_batched),

@@ -52,7 +52,7 @@ impl Libraries {
         let start = |(language, words): (&String, &Vec<String>)| {
             self.judge().increments.insert(language.clone(), 0);
             let driver = Driver::start(language, words, cluster, load);
-            await_batch(&driver, cluster);
+            await_features(&driver, cluster);
             driver
         };
         commands.iter().map(start).collect()
@@ -93,26 +93,37 @@ pub(crate) fn work(driver: &Driver<'_>) {
     });
 }
 
-/// Checks that the rounds of a caller make this library batch. The nodes do not count batches by
-/// client, so no other client may run yet.
-fn await_batch(driver: &Driver<'_>, cluster: &Cluster) {
-    let before = until("the nodes report metrics", PROGRESS_WITHIN, || {
-        batches(cluster)
-    });
+/// Checks that the rounds of a caller make this library batch, find the leader and get a release
+/// accepted. The nodes do not count by client, so no other client may run yet.
+fn await_features(driver: &Driver<'_>, cluster: &Cluster) {
     let caller = Caller::new(driver, 0);
-    let what = format!("{} sends a batch", driver.language);
-    until(&what, PROGRESS_WITHIN, || {
-        caller.round(Kind::Exclusive, Duration::ZERO);
-        (batches(cluster)? > before).then_some(())
-    });
+    for (what, metric) in [
+        (
+            "sends a batch",
+            r#"evermind_http_requests_total{operation="batch""#,
+        ),
+        (
+            "gets a release accepted",
+            "evermind_accepted_releases_total",
+        ),
+    ] {
+        let count = || total(cluster, metric);
+        let before = until("the nodes report metrics", PROGRESS_WITHIN, count);
+        let what = format!("{} {what}", driver.language);
+        until(&what, PROGRESS_WITHIN, || {
+            caller.round(Kind::Exclusive, Duration::ZERO);
+            (count()? > before).then_some(())
+        });
+    }
 }
 
-fn batches(cluster: &Cluster) -> Option<u64> {
+/// Sums the series of all nodes that start with `metric`.
+fn total(cluster: &Cluster, metric: &str) -> Option<u64> {
     let mut sum = 0;
     for id in cluster.ids() {
         let metrics = cluster.get(id, "/metrics")?.body;
         for line in String::from_utf8_lossy(&metrics).lines() {
-            if line.starts_with(r#"evermind_http_requests_total{operation="batch""#) {
+            if line.starts_with(metric) {
                 sum += line.rsplit(' ').next()?.parse::<u64>().ok()?;
             }
         }

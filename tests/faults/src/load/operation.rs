@@ -12,6 +12,16 @@ use evermind_harness::http::Request;
 /// Shorter than the server's 10 s, so that the checker sees more unknown outcomes.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The part of a response for which a client waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Awaits {
+    Outcome,
+    /// The client sends `Prefer: respond-async`, and also reads the body.
+    AcceptanceAndOutcome,
+    /// The client disconnects after an acceptance, and does not repeat the release.
+    Acceptance,
+}
+
 /// An operation, which a retry repeats unchanged.
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
@@ -21,6 +31,7 @@ pub(crate) struct Operation {
     pub(crate) op: Op,
     pub(crate) options: Options,
     pub(crate) idempotency: Option<String>,
+    pub(crate) awaits: Awaits,
 }
 
 impl Operation {
@@ -44,6 +55,7 @@ impl Operation {
             op,
             options: Options::default(),
             idempotency: None,
+            awaits: Awaits::Outcome,
         }
     }
 

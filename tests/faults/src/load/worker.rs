@@ -14,7 +14,7 @@ use fastrand::Rng;
 use crate::cluster::Cluster;
 use crate::load::Load;
 use crate::load::caller::Caller;
-use crate::load::operation::Operation;
+use crate::load::operation::{Awaits, Operation};
 
 /// Locks that all clients compete for. Each client also has one of its own.
 const SHARED_KEYS: u64 = 8;
@@ -193,9 +193,15 @@ impl<'a> Worker<'a> {
             Op::Extend { .. } => "extend",
             _ => "release",
         };
+        let awaits = match (&op, self.rng.u8(..100)) {
+            (Op::Release, 0..3) => Awaits::Acceptance,
+            (Op::Release, 3..70) => Awaits::AcceptanceAndOutcome,
+            _ => Awaits::Outcome,
+        };
         Operation {
             idempotency: self.idempotency(format!("{}-{kind}", of.uuid)),
             op,
+            awaits,
             ..of.clone()
         }
     }

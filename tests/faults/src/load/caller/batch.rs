@@ -4,8 +4,8 @@ use evermind_checker::history::{NoReply, Op, Record, Reply, requests};
 use evermind_harness::http::Request;
 use serde_json::{Value, json};
 
-use super::{Caller, is_definite};
-use crate::load::operation::{ANSWER_TIMEOUT, Operation};
+use super::{Caller, is_last};
+use crate::load::operation::{ANSWER_TIMEOUT, Awaits, Operation};
 
 impl Caller<'_> {
     /// Sends the operations as one batch. Then repeats each that was queued or has no definite
@@ -13,7 +13,7 @@ impl Caller<'_> {
     pub(crate) fn insist_in_batch(&mut self, operations: &[Operation]) -> Vec<Option<Record>> {
         let mut records = self.send_batch(operations).into_iter();
         let mut finish = |operation| match records.next() {
-            Some(record) if is_definite(&record.reply) => Some(record),
+            Some(record) if is_last(operation, &record) => Some(record),
             Some(record) if record.details.no_reply == Some(NoReply::Queued) => {
                 self.insist(operation)
             }
@@ -33,7 +33,10 @@ impl Caller<'_> {
                 .expect("a batch can hold this operation")
         };
         let body: Value = operations.iter().map(element).collect();
-        let Some(exchange) = self.exchange(Request::json("/v1/batch", &body), ANSWER_TIMEOUT)
+        let awaits = operations.iter().map(|operation| operation.awaits).max();
+        let awaits = awaits.unwrap_or(Awaits::Outcome);
+        let Some(exchange) =
+            self.exchange(Request::json("/v1/batch", &body), awaits, ANSWER_TIMEOUT)
         else {
             return Vec::new();
         };
