@@ -12,7 +12,7 @@
 //! time. `T2`, `T3`: ends and grants are reported in time. `T5`: disconnects are propagated. `E`:
 //! watchers get every event. From responses alone, `D1`, `D2`: a lock stays closed during
 //! `lockDelay` and `after`. `H`: `maxHold`. `K1`: a session's lifetime. `K2`: keep-alives report
-//! forced releases. `N`: no settled wait is granted. `R`: a restore.
+//! forced releases. `N`: no settled wait is granted. `R`: a restore. `A0` to `A3`: accepted releases.
 //!
 //! | bug | triggered by | found by |
 //! | --- | --- | --- |
@@ -97,6 +97,15 @@
 //! | `restore-ignores-seeds` | a restore on one machine of a healthy cluster | a restored node that does not wait |
 //! | `deadlock-ignores-permits` | a cycle through one holder of a semaphore, whose other holder is not blocked | a deadlock that the model does not have |
 //! | `set-aside-after-wrong-cluster` | an old node that reaches a node of the restored cluster | an old node that loses its data |
+//! | `non-holder-accepted` | a release with a uuid that does not hold the lock | A0 |
+//! | `long-lease-accepted` | a release of a long lease | A0 |
+//! | `accepted-release-overtaken` | an acquire just after an acceptance | A1 |
+//! | `read-skips-accepted` | a read just after an acceptance | L |
+//! | `disconnect-cancels-release` | a reset just after an acceptance | A2 |
+//! | `release-held-until-sweep` | an accepted release on a quiet cluster | A3 |
+//! | `release-held-with-waiter` | an accepted release of a lock with a waiter | A3 |
+//! | `release-never-held` | 50 accepted releases on a healthy cluster | A3 |
+//! | `deposed-leader-confirms` | an acceptance by a leader that was just cut off, and soon returns | A1 |
 
 use std::fmt;
 use std::hint::black_box;
@@ -214,6 +223,15 @@ mutants! {
     HistoryGapHidden = "history-gap-hidden": "after a snapshot, the lock history is reported as complete although it lacks the skipped entries";
     HistoryIgnoresScope = "history-ignores-scope": "an API key with a prefix reads the history of locks outside it";
     DeadlockOfOneSession = "deadlock-of-one-session": "a session that waits for a lock that it holds is called deadlocked";
+    NonHolderAccepted = "non-holder-accepted": "a release is accepted although another uuid holds the lock";
+    LongLeaseAccepted = "long-lease-accepted": "a release is accepted although its grant has more than 60 s left";
+    AcceptedReleaseOvertaken = "accepted-release-overtaken": "accepted releases are proposed after the other commands of their batch";
+    ReadSkipsAccepted = "read-skips-accepted": "a linearizable read does not wait for accepted releases";
+    DisconnectCancelsRelease = "disconnect-cancels-release": "a held release is cancelled when its client disconnects";
+    ReleaseHeldUntilSweep = "release-held-until-sweep": "the hold of an accepted release has no timer";
+    ReleaseHeldWithWaiter = "release-held-with-waiter": "an accepted release is held although its lock has a waiter";
+    ReleaseNeverHeld = "release-never-held": "an accepted release is proposed at once, so it needs a sync of its own";
+    DeposedLeaderConfirms = "deposed-leader-confirms": "the body after an acceptance has an outcome although the release was proposed in a later term";
 }
 
 impl Mutant {

@@ -45,8 +45,10 @@ impl LockTable {
         caller.check_keys(keys).ok()?;
 
         // 2. The uuid holds it, and its end is neither near nor far.
+        crate::mutant!(NonHolderAccepted: let holder = &lock.grants.iter().next()?.holder);
         let grant = lock.grants.of(holder)?;
         let left_ms = state.end_ms(lock, grant).checked_sub(now_ms)?;
+        crate::mutant!(LongLeaseAccepted: let left_ms = left_ms.min(ACCEPTED_LEFT_MS_MAX));
         if !(ACCEPTED_LEFT_MS_MIN..=ACCEPTED_LEFT_MS_MAX).contains(&left_ms)
             || release.keys.set().is_some_and(|named| Some(named) != keys)
         {

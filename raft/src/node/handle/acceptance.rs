@@ -51,6 +51,7 @@ impl Node {
             let decision = state.writer.decision(submitted).await;
             // Clients take a result as proof that their later commands were ordered after it.
             let is_ordered = state.leadership.leader() == leader;
+            evermind_lock::mutant!(DeposedLeaderConfirms: let is_ordered = true);
             return if is_ordered {
                 decision
             } else {

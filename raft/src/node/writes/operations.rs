@@ -285,6 +285,7 @@ impl Operations {
             self.expire(sequence);
             return None;
         }
+        evermind_lock::mutant!(DisconnectCancelsRelease: if sequence == self.accepted.newest && self.slot(sequence)?.caller.as_ref()?.is_closed() { self.take(sequence); return None; });
         let answered_below = self.answered_below;
         evermind_lock::mutant!(AllBelowAnswered: let answered_below = sequence);
         let id = self.id(sequence);

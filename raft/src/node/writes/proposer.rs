@@ -60,6 +60,7 @@ pub(crate) async fn run(
         }
         sweeps = has_work || is_full;
         let hold = OptionFuture::from(writer.lock().held_until().map(sleep_until));
+        evermind_lock::mutant!(ReleaseHeldUntilSweep: let hold = OptionFuture::default());
 
         // 2. Collect the operations to send. Due ones are sent again. New ones may have been sent
         //    by a sweep already, and are not sent twice.
@@ -109,6 +110,7 @@ pub(crate) async fn run(
         if resend && !accepted.is_empty() {
             sequences.retain(|sequence| accepted.binary_search(sequence).is_err());
         }
+        evermind_lock::mutant!(AcceptedReleaseOvertaken: sequences.append(&mut accepted));
         let leader = writer.leader();
         let sender = Sender {
             writer: &writer,

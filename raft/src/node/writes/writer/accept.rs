@@ -30,6 +30,8 @@ impl Writer {
         let submitted = self.open(release, admitted, Duration::ZERO, None, |operations, id| {
             operations.accept(id.sequence, held_until);
         })?;
+        evermind_lock::mutant!(ReleaseHeldWithWaiter: let acceptable = Acceptable { has_waiter: false });
+        evermind_lock::mutant!(ReleaseNeverHeld: self.propose(submitted.id));
         if acceptable.has_waiter {
             self.propose(submitted.id);
         } else {
@@ -41,6 +43,7 @@ impl Writer {
     /// Ends the hold of the accepted releases; `None` if none is open. The future resolves when they
     /// have finished, or with `None` after [`LEADER_WAIT_MAX`].
     pub(crate) fn flush_accepted(&self) -> Option<impl Future<Output = Option<()>>> {
+        evermind_lock::mutant!(ReadSkipsAccepted: return None);
         let (newest, finished) = self.lock().after_accepted()?;
         self.propose(newest);
         Some(async { timeout(LEADER_WAIT_MAX, finished).await.ok()?.ok() })
