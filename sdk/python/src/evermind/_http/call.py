@@ -103,7 +103,7 @@ class Call:
                 operation.renew()
             self._tried |= {self._newest.node}
             if self._tried.issuperset(self._router.nodes):
-                self._tried = frozenset(each.node for each in self._attempts)
+                self._tried = self._busy_nodes()
             self._retire_waits()
         if not node or node not in self._router.nodes:
             node = self._router.choose(self._tried)
@@ -118,6 +118,14 @@ class Call:
         self._attempts.append(attempt)
         self._tries += 1
         self._router.send(attempt)
+
+    def _busy_nodes(self) -> frozenset[Node]:
+        """Return the nodes to avoid after all have been tried."""
+        waits = [each for each in self._attempts if each.is_open and each.is_waiting()]
+        if len(waits) > 1 and not self._newest.is_open:
+            # The only node without a request may be dead, and the oldest wait is about to end.
+            return frozenset((self._newest.node, waits[-1].node))
+        return frozenset(each.node for each in self._attempts)
 
     def _retire_waits(self) -> None:
         """Keep one waiting request beside the next, and a second one during the handover."""
@@ -167,7 +175,7 @@ class Call:
             attempt.exchange.mark_slow(is_sole=len(self._router.nodes) == 1)
             self._send(is_repeat=True)
             return
-        schedule.is_queued = True
+        schedule.record_queued()
         is_successor = schedule.hedges > 1 or len(self._router.nodes) == 1
         self._send(is_repeat=not is_successor, is_free=True)
 

@@ -53,6 +53,10 @@ class Schedule:
         self._encode(max(0, self.waits_until - now()))
         return True
 
+    def record_queued(self) -> None:
+        """Record that a request has probably waited in the lock's queue, which ends the backoff."""
+        self._failures, self.is_queued = 0, True
+
     def hedge_time(self, attempt: Attempt, has_spare: bool, is_sole: bool) -> float:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
         request, delay = self._request, self._first_hedge
@@ -86,7 +90,7 @@ class Schedule:
                 least = min(max(least, 1), _HOLD_OFF_POLL, self.waits_until - time)
                 self._failures, self._body_until = 0, time
             elif attempt.is_waiting() and age >= _QUEUED_AFTER:
-                self._failures, self.is_queued = 0, True
+                self.record_queued()
                 # A proxy that has cut the request will do so again. A node fails only once.
                 is_cut = attempt.is_broken and age >= _IDLE_CUT_MIN
                 if attempt.is_foreign or (is_cut and (is_sole or self._was_cut)):
