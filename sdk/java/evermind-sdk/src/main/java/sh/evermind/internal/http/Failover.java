@@ -152,6 +152,7 @@ final class Failover implements TimerGroup.Member {
     if (latest.mayWait()) {
       pacing.recordWaiting();
       history.recordWaiting();
+      retries = 0;
       call.isAlone = true;
       send(nextEndpoint(), true);
     } else {
@@ -223,12 +224,20 @@ final class Failover implements TimerGroup.Member {
 
   private Endpoint nextEndpoint() {
     Endpoints endpoints = transport.endpoints;
+    List<Attempt> avoided = avoidedAttempts();
     return endpoints
-        .best(
-            e ->
-                !history.excludes(e)
-                    && attempts.stream().noneMatch(open -> open.lane.endpoint == e))
+        .best(e -> !history.excludes(e) && avoided.stream().noneMatch(a -> a.lane.endpoint == e))
         .orElseGet(endpoints::best);
+  }
+
+  /** Returns the attempts whose nodes should not get the next request. */
+  private List<Attempt> avoidedAttempts() {
+    List<Attempt> waits = attempts.stream().filter(Attempt::mayWait).toList();
+    if (waits.size() > 1 && !latest.isOpen()) {
+      // The only node without a request may be dead, and the oldest wait is about to end.
+      return List.of(latest, waits.get(waits.size() - 1));
+    }
+    return attempts;
   }
 
   private void drop(Attempt attempt) {
