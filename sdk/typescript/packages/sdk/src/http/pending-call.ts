@@ -194,6 +194,7 @@ export class PendingCall implements QueuedCall {
 
   #continueWait(wait: Wait): void {
     wait.recordQueued();
+    wait.wasHedged = true;
     this.#failures?.resetBackoff();
     // Free, because the wait would lose its position at a frozen node. Wait slots bound these requests.
     this.#enqueue(false);

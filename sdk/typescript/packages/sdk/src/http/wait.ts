@@ -36,6 +36,8 @@ export class Wait {
   /** The monotonic time in ms at which the wait runs out. */
   readonly end: number;
   part: Part;
+  /** True once a waiting request has got a hedge, which keeps the position if its node freezes. */
+  wasHedged = false;
   readonly #call: Call;
   #needsPart: boolean;
   #wasCut = false;
@@ -49,10 +51,6 @@ export class Wait {
     this.part = { start, end: undefined };
     this.#needsPart = call.windowMax !== undefined;
     this.#successorAfter = call.successorAfter ?? Infinity;
-  }
-
-  get wasQueued(): boolean {
-    return this.#queuedAt > -Infinity;
   }
 
   /** True if the next request may continue a queued acquire. */
@@ -84,7 +82,7 @@ export class Wait {
   nextRequestAfter(isSoleEndpoint: boolean, hedge: number): number {
     const rest = Math.max(0, Math.ceil(this.end - monotonic()));
     // Without a response, a held lock looks like a node that hangs. One hedge covers both.
-    if (!isSoleEndpoint && !this.wasQueued && rest > hedge) return hedge;
+    if (!isSoleEndpoint && !this.wasHedged && rest > hedge) return hedge;
     const regular = isSoleEndpoint ? SUCCESSOR_AFTER_SOLE : SUCCESSOR_AFTER;
     return Math.min(regular, this.#successorAfter, rest + hedge);
   }
