@@ -12,9 +12,16 @@ impl Caller<'_> {
     /// answer, as [`Self::insist`] does.
     pub(crate) fn insist_in_batch(&mut self, operations: &[Operation]) -> Vec<Option<Record>> {
         let mut records = self.send_batch(operations).into_iter();
+        let disconnects = operations
+            .iter()
+            .any(|operation| operation.awaits == Awaits::Acceptance);
         let mut finish = |operation| match records.next() {
             Some(record) if is_last(operation, &record) => Some(record),
             Some(record) if record.details.no_reply == Some(NoReply::Queued) => {
+                self.insist(operation)
+            }
+            // This client has closed the connection itself, for another release of the batch.
+            Some(record) if disconnects && record.details.acceptance.is_some() => {
                 self.insist(operation)
             }
             _ => {
