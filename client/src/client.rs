@@ -143,7 +143,7 @@ impl Client {
         let request = ExtendRequest {
             key: Some(self.prefix.key(key)),
             uuid: uuid.to_owned(),
-            extend_by_ms,
+            extend_by_ms: Some(extend_by_ms),
             ..ExtendRequest::default()
         };
         self.operation(Call::batchable(BatchOp::Extend), &request)

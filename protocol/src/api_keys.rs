@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lock_responses::LockInfo;
+use crate::metadata::Metadata;
+
 /// A request to create an API key. By default the key can acquire and read all locks of its
 /// tenant, and does not expire.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -24,8 +27,40 @@ pub struct ApiKeyRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512))]
     pub prefix: Option<String>,
-    /// The permissions: `acquire` (includes extend and release), `read`, and `force` (force-release
-    /// locks, evict waiters, change semaphore limits). The default is `acquire` and `read`.
+    /// The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
+    /// locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
+    /// and locks with a lease above 24 h). The default is `acquire` and `read`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 1))]
+    pub permissions: Option<Vec<String>>,
+    /// If true, most errors are returned with HTTP status 200.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
+    pub soft_fail: bool,
+}
+
+/// An operator's request to create an API key. By default the key can acquire and read all locks of
+/// its tenant, and does not expire.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(examples(json!({ "name": "ci" }))))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct IssueApiKeyRequest {
+    /// A display name: 1 to 128 bytes of UTF-8 without control characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub name: Option<String>,
+    /// The expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+    /// (`2027-01-31T12:00:00Z`). By default the key does not expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+    /// Restricts the API key to locks whose keys start with this prefix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512))]
+    pub prefix: Option<String>,
+    /// The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
+    /// locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
+    /// and locks with a lease above 24 h). The default is `acquire` and `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 1))]
     pub permissions: Option<Vec<String>>,
@@ -51,6 +86,19 @@ pub struct DeleteApiKeyRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
     pub soft_fail: bool,
+}
+
+/// The locks that outlast a deleted API key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(bound = ""))]
+#[serde(rename_all = "camelCase")]
+pub struct DeletedApiKey<S = String, M = Metadata> {
+    /// Up to 100 locks that the API key acquired, and whose remaining lease is above 24 h, sorted
+    /// by key. They stay held until they are released, force-released or expire.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<LockInfo>))]
+    pub long_locks: Vec<LockInfo<S, M>>,
+    /// False if there may be more such locks: list the tenant's locks to find them.
+    pub complete: bool,
 }
 
 /// A newly created API key.
@@ -87,7 +135,7 @@ pub struct ApiKeyInfo {
     /// The prefix of the lock keys that the API key is restricted to. Null if it is unrestricted.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub prefix: Option<String>,
-    /// The permissions: any of `acquire`, `read` and `force`.
+    /// The permissions: any of `acquire`, `read`, `force` and `hold`.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub permissions: Vec<String>,

@@ -143,11 +143,11 @@ pub struct ClusterInfo {
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub disk_stalled: bool,
     /// True if there is a leader, and every member is caught up and has its target role. Null if
-    /// another node is the leader: query that node.
+    /// another node is the leader, unless `probe=true` finds an unreachable member.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub healthy: Option<bool>,
     /// The number of additional voters that can fail before quorum is lost; 0 during a membership
-    /// change. Null unless this node is the leader.
+    /// change. Null unless this node is the leader, or the request has `probe=true`.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub failure_tolerance: Option<u64>,
     /// The scheduled backups, as the responding node knows them.
@@ -232,6 +232,10 @@ pub struct MemberInfo {
     /// node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub silence_ms: Option<u64>,
+    /// Set with `probe=true`: true if the member answered a probe of the responding node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = bool))]
+    pub reachable: Option<bool>,
 }
 
 impl MemberInfo {

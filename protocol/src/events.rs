@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::job_outcome::JobOutcome;
 use crate::lock_mode::LockMode;
 use crate::metadata::Metadata;
 use crate::string_enum::string_enum;
@@ -59,6 +60,8 @@ string_enum! {
         SessionEnded = "session_ended",
         /// The semaphore's limit was lowered below the requested number of permits.
         LimitLowered = "limit_lowered",
+        /// The waiter was granted another member of its pool.
+        OtherMember = "other_member",
         /// The session or the lease expired.
         Expired = "expired",
         /// The session was closed.
@@ -109,6 +112,17 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(rename = "expiresIn", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub expires_in_ms: Option<u64>,
+    /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
+    /// Set on a `released` event if the release had an outcome.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
+    pub outcome: Option<JobOutcome>,
+    /// The holder's note on `outcome`, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub outcome_message: Option<S>,
     /// The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
     /// grant is from before cluster version 2.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,6 +162,9 @@ impl<S, M> LockEvent<S, M> {
             ticket: None,
             reason: None,
             expires_in_ms: None,
+            no_expiry: false,
+            outcome: None,
+            outcome_message: None,
             held_ms: None,
             owner: None,
             metadata: None,

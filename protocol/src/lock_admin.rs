@@ -35,6 +35,10 @@ pub struct WaiterInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub keys: Option<Vec<S>>,
+    /// Set for a request for a pool: its members, except those outside the prefix of the API key.
+    #[serde(rename = "anyOf", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub any_of: Option<Vec<S>>,
 }
 
 /// One page of the requests waiting for a lock.

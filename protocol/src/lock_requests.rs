@@ -7,17 +7,22 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::job_outcome::JobOutcome;
 use crate::lock_mode::Mode;
 use crate::metadata::Metadata;
 use crate::wait::Wait;
 
-/// A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
-/// which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
-/// 600000 ms, or 60000 ms with `keys`.
+/// The longest lease with an expiry, in ms: 366 days. Responses also show it for a lease without one.
+pub const LONG_LEASE_MS_MAX: u64 = 366 * 86_400_000;
+
+/// A request to acquire a lock. One of `key`, `keys` and `anyOf` is required. Any other field can
+/// be null, which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not
+/// exceed 600000 ms, or 60000 ms with `keys`.
 #[derive(Debug, Clone, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "lease": 30000 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct AcquireRequest {
     /// The lock key: 1 to 512 bytes of UTF-8 without control characters. Each tenant has
     /// its own key space.
@@ -30,10 +35,28 @@ pub struct AcquireRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
     pub keys: Option<Vec<String>>,
-    /// The lease duration in ms, counted from the grant: 1 ms to 24 h, 10 s by default.
+    /// Instead of `key`: a pool of 2 to 64 distinct keys, at most 4096 bytes in total. Exactly one
+    /// of them is granted, as an exclusive lock, and `config.key` of the response names it. Counts
+    /// against the quota like one key. Requires cluster version 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
+    pub any_of: Option<Vec<String>>,
+    /// The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
+    /// above 24 h requires an exclusive lock, the `hold` permission and cluster version 3.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000, default = 10000))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64, default = 10000))]
     pub lease_ms: Option<u64>,
+    /// Instead of `lease`: if true, the lock is held until it is released. Has the requirements of
+    /// a lease above 24 h, and cannot be combined with `maxHold`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    pub no_expiry: bool,
+    /// If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
+    /// `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
+    /// exclusive lock without a session, the `hold` permission and cluster version 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    pub hold: bool,
     /// The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
     /// x `retryDelay` ms, plus jitter. With 0 it fails immediately if the lock is held.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, maximum = 1000, default = 10))]
@@ -83,9 +106,9 @@ pub struct AcquireRequest {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1, maximum = 1000000))]
     pub permits: Option<u32>,
     /// The maximum time that the lock can be held, including extensions, in ms: at least `lease`,
-    /// and at most 24 h.
+    /// and at most 366 days.
     #[serde(rename = "maxHold", skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub max_hold_ms: Option<u64>,
     /// The time for which the lock stays unavailable after the lease expires, up to 60000 ms. This
     /// lets the in-flight work of a failed client finish. Exclusive locks only; does not apply
@@ -100,7 +123,8 @@ pub struct AcquireRequest {
 }
 
 impl AcquireRequest {
-    /// Creates a request for an exclusive lock that waits up to 5 s. `lease` must be 1 ms to 24 h.
+    /// Creates a request for an exclusive lock that waits up to 5 s. `lease` must be 1 ms to 24 h,
+    /// or up to 366 days with the `hold` permission.
     pub fn new(key: impl Into<String>, lease: Duration) -> Self {
         let request = Self {
             key: Some(key.into()),
@@ -139,9 +163,10 @@ impl AcquireRequest {
         }
     }
 
-    /// Returns the keys in `keys` or `key`, whichever is set.
+    /// Returns the keys in `keys`, `any_of` or `key`, whichever is set.
     pub fn all_keys(&self) -> &[String] {
-        self.keys.as_deref().unwrap_or(self.key.as_slice())
+        let several = self.keys.as_deref().or(self.any_of.as_deref());
+        several.unwrap_or(self.key.as_slice())
     }
 }
 
@@ -150,13 +175,20 @@ fn mode() -> utoipa::openapi::Object {
     crate::schema::nullable(Mode::schema(), None)
 }
 
-/// A request to extend a lease. `uuid`, `extendBy`, and either `key` or `keys` are required.
+#[cfg(feature = "openapi")]
+fn outcome() -> utoipa::openapi::Object {
+    crate::schema::nullable(JobOutcome::schema(), None)
+}
+
+/// A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
+/// `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
+/// exclusive lock and an API key with the `hold` permission.
 #[derive(Debug, Clone, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000", "extendBy": 30000 }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExtendRequest {
-    /// The lock key. For a multi-key lock, any one of its keys.
+    /// The lock key. For a multi-key lock, any one of its keys. For a pool, the granted member.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub key: Option<String>,
@@ -167,10 +199,19 @@ pub struct ExtendRequest {
     /// The uuid that holds the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: String,
-    /// The time to add to the remaining lease, in ms. The new remaining lease must not exceed 24 h.
-    #[serde(rename = "extendBy")]
-    #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 86400000))]
-    pub extend_by_ms: u64,
+    /// The time to add to the remaining lease, in ms. A lease without expiry does not change.
+    #[serde(rename = "extendBy", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
+    pub extend_by_ms: Option<u64>,
+    /// Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
+    /// one. Requires cluster version 3.
+    #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
+    pub lease_ms: Option<u64>,
+    /// Instead of `extendBy`: if true, the lease no longer expires. Requires cluster version 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
+    pub no_expiry: bool,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]
@@ -183,7 +224,7 @@ pub struct ExtendRequest {
 #[cfg_attr(feature = "openapi", schema(examples(json!({ "key": "nightly-report", "uuid": "01920000-0000-7000-8000-000000000000" }))))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ReleaseRequest {
-    /// The lock key. For a multi-key lock, any one of its keys.
+    /// The lock key. For a multi-key lock, any one of its keys. For a pool, any member.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub key: Option<String>,
@@ -194,12 +235,22 @@ pub struct ReleaseRequest {
     /// The uuid that holds or waits for the lock.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 128, pattern = "^[!-~]+$"))]
     pub uuid: String,
-    /// Delays the next grant: no client can acquire the lock for this many ms, up to 24 h. The
+    /// Delays the next grant: no client can acquire the lock for this many ms, up to 366 days. The
     /// delay ends early if the lock's lease or session ends. The releasing client stops holding the
     /// lock immediately.
     #[serde(rename = "after", skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 86400000, default = 0))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 0, maximum = 31622400000_u64, default = 0))]
     pub after_ms: Option<u64>,
+    /// The result of the work that the lock protected, for the lock's history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = outcome))]
+    pub outcome: Option<JobOutcome>,
+    /// A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters.
+    /// Every client that can read the lock sees it. Both fields are ignored below cluster version
+    /// 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 256, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
+    pub outcome_message: Option<String>,
     /// If true, most errors are returned with HTTP status 200.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::soft_fail))]

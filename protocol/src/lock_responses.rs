@@ -10,17 +10,28 @@ use crate::metadata::Metadata;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AcquireConfig, bound = ""))]
 #[serde(rename_all = "camelCase")]
 pub struct GrantConfig<K = String, Keys = Vec<String>, U = String, O = String> {
-    /// The lock key. For a multi-key lock, the first key in byte order.
+    /// The lock key. For a multi-key lock, the first key in byte order. For a pool, the granted
+    /// member, or the first member if none was granted.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub key: K,
     /// Set for a multi-key lock: all its keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub keys: Option<Keys>,
+    /// Set for a pool: all its members, in byte order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub any_of: Option<Keys>,
     /// The lease duration in ms. Absent if the lock is tied to a session.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(value_type = u64, minimum = 1, maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64, minimum = 1, maximum = 31622400000_u64))]
     pub lease: Option<u64>,
+    /// True if the request had `noExpiry`. `lease` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
+    /// True if the request was for a hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
     /// The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
     #[cfg_attr(feature = "openapi", schema(value_type = u64, maximum = 1000))]
     pub retry_attempts: u32,
@@ -78,8 +89,11 @@ pub struct Grant<C = GrantConfig> {
     pub fencing_token: u64,
     /// The remaining lease in ms, at the time when the cluster applied the request.
     #[serde(rename = "expiresIn")]
-    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
+    /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
     /// The time that the request waited in the queue, in ms. 0 if the request's uuid already held
     /// the lock. The time can exceed the request's maximum wait, if the lock became free before
     /// that deadline but was only granted after it.
@@ -110,8 +124,11 @@ pub struct Extended<Keys = Vec<String>> {
     pub message: (),
     /// The remaining lease in ms, at the time when the cluster applied the request.
     #[serde(rename = "expiresIn")]
-    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
+    /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
     /// The grant's fencing token, which an extend does not change.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
     pub fencing_token: u64,
@@ -142,6 +159,7 @@ pub struct Released<Keys = Vec<String>> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LockView, bound = ""))]
 #[serde(rename_all = "camelCase")]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of the JSON")]
 pub struct LockInfo<S = String, M = Metadata> {
     /// The lock key.
     #[cfg_attr(feature = "openapi", schema(value_type = String, min_length = 1, max_length = 512, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
@@ -151,8 +169,14 @@ pub struct LockInfo<S = String, M = Metadata> {
     pub fencing_token: u64,
     /// The remaining lease in ms.
     #[serde(rename = "expiresIn")]
-    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
+    /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
+    /// True if the lock was acquired as a hold, such as a deploy freeze.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
     /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
@@ -185,6 +209,11 @@ pub struct LockInfo<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     pub keys: Option<Vec<S>>,
+    /// Set if the lock was granted from a pool: the pool's members, except those outside the prefix
+    /// of the API key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub any_of: Option<Vec<S>>,
     /// Set for a shared lock or a semaphore: its 100 oldest holders.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<SharedHolder>))]
@@ -213,7 +242,7 @@ pub struct SharedHolder<S = String, M = Metadata> {
     pub fencing_token: u64,
     /// The remaining lease in ms.
     #[serde(rename = "expiresIn")]
-    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
     /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]

@@ -116,15 +116,18 @@ pub struct ProblemBody<S = String, C = GrantConfig, M = Metadata> {
 pub struct LockHolder<S = String, M = Metadata> {
     /// The remaining lease in ms.
     #[serde(rename = "expiresIn")]
-    #[cfg_attr(feature = "openapi", schema(maximum = 86400000))]
+    #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
+    /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_expiry: bool,
     /// The holder's fencing token.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schema::fencing_token))]
     pub fencing_token: u64,
     /// The number of requests waiting for the lock.
     pub waiting: u64,
-    /// Set if the request was for several locks (`keys`): the key of the first of these locks that
-    /// is held.
+    /// Set if the request was for several locks (`keys` or `anyOf`): the key of one of these locks
+    /// that is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub key: Option<S>,

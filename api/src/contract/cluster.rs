@@ -159,6 +159,7 @@ pub(crate) fn cluster_info(
         version: member.version.clone(),
         level: member.cluster_version,
         lag: member.lag,
+        reachable: None,
         silence_ms: member
             .silence
             .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),

@@ -294,6 +294,7 @@ impl Problem {
             snapshot_too_large: facts.and_then(|facts| facts.snapshot_too_large),
             holder: self.holder.map(|current| LockHolder {
                 expires_in_ms: current.expires_in_ms,
+                no_expiry: false,
                 fencing_token: current.fencing_token,
                 waiting: current.waiting,
                 key: key.map(Key::as_str),

@@ -149,6 +149,9 @@ fn config(wanted: &AcquireBody) -> Config {
     Config {
         key: wanted.key.clone(),
         keys: wanted.keys.clone(),
+        any_of: None,
+        no_expiry: false,
+        hold: false,
         lease: wanted.session.is_none().then_some(wanted.lease_ms),
         retry_attempts: wanted.retry_attempts,
         retry_delay: wanted.retry_delay_ms,
@@ -201,6 +204,7 @@ fn grant<B: Backend>(
         message: (),
         fencing_token: granted.fencing_token,
         expires_in_ms: expires_in,
+        no_expiry: false,
         waited_ms: granted.waited_ms,
         fence_from,
     }

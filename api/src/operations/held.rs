@@ -51,6 +51,7 @@ pub(crate) async fn extend<B: Backend>(
                 keys: wanted.keys,
                 message: (),
                 expires_in_ms,
+                no_expiry: false,
                 fencing_token,
                 waiting,
             };
