@@ -46,7 +46,7 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
         let header = request["header"].as_str();
         let header = header.with_context(|| format!("{path} has no Evermind-Operation"))?;
         check_header(header).with_context(|| format!("Evermind-Operation: {header}"))?;
-        let content = (path, &request["body"]);
+        let content = (path, fingerprint(&request["body"]));
         let first = operations.entry(plain(&request["operation"]));
         ensure!(
             *first.or_insert_with(|| content.clone()) == content,
@@ -61,6 +61,16 @@ pub(crate) fn check(journal: &Journal, credentials: &[&str]) -> Result<()> {
         ensure!(!has_secret, "a secret is in {text:?}");
     }
     Ok(())
+}
+
+/// Returns the fields that identify a request. A release may be repeated without its outcome.
+fn fingerprint(body: &Value) -> Value {
+    let mut body = body.clone();
+    if let Some(fields) = body.as_object_mut() {
+        fields.remove("outcome");
+        fields.remove("outcomeMessage");
+    }
+    body
 }
 
 /// Checks `SEQUENCE/MARK[;FIRST-LAST,…][;open][;close]` (docs/reference/clients.md).
