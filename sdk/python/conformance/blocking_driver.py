@@ -16,6 +16,8 @@ from protocol import (
     Command,
     RoutineError,
     describe,
+    extension,
+    outcome,
     report_error,
     report_event,
     report_leader,
@@ -83,9 +85,9 @@ def run(command: Command) -> dict[str, Any] | None:
         case "acquire":
             return describe(client.acquire(**terms(command)))
         case "extend":
-            return {"remaining": client.extend(key, command["uuid"], command["by"] / 1000) * 1000}
+            return {"remaining": client.extend(key, command["uuid"], **extension(command)) * 1000}
         case "release":
-            client.release(key, command["uuid"])
+            client.release(key, command["uuid"], **outcome(command))
         case "get":
             return {"held": client.get(key) is not None}
         case "lock":

@@ -12,6 +12,8 @@ from protocol import (
     Command,
     RoutineError,
     describe,
+    extension,
+    outcome,
     report_error,
     report_event,
     report_leader,
@@ -79,10 +81,10 @@ async def run(command: Command) -> dict[str, Any] | None:
         case "acquire":
             return describe(await client.acquire(**terms(command)))
         case "extend":
-            left = await client.extend(key, command["uuid"], command["by"] / 1000)
+            left = await client.extend(key, command["uuid"], **extension(command))
             return {"remaining": left * 1000}
         case "release":
-            await client.release(key, command["uuid"])
+            await client.release(key, command["uuid"], **outcome(command))
         case "get":
             return {"held": await client.get(key) is not None}
         case "lock":

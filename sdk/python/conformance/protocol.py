@@ -14,7 +14,8 @@ Command: TypeAlias = dict[str, Any]
 
 
 class RoutineError(Exception):
-    pass
+    def __init__(self) -> None:
+        super().__init__("the routine failed")
 
 
 CLASSES = {
@@ -73,8 +74,9 @@ def seconds(command: Command, field: str) -> float | None:
 
 
 def terms(command: Command) -> dict[str, Any]:
+    pool = evermind.AnyOf(command["anyOf"]) if "anyOf" in command else None
     return {
-        "key": command.get("keys") or command["key"],
+        "key": pool or command.get("keys") or command["key"],
         "lease": seconds(command, "lease"),
         "wait": seconds(command, "wait"),
         "max_hold": seconds(command, "maxHold"),
@@ -82,6 +84,14 @@ def terms(command: Command) -> dict[str, Any]:
         "shared": command.get("mode") == "shared",
         "limit": command.get("limit"),
     }
+
+
+def extension(command: Command) -> dict[str, Any]:
+    return {"by": seconds(command, "by"), "lease": seconds(command, "lease")}
+
+
+def outcome(command: Command) -> dict[str, Any]:
+    return {"outcome": command.get("outcome"), "message": command.get("outcomeMessage")}
 
 
 def settings(command: Command) -> dict[str, Any]:

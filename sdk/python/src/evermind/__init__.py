@@ -21,7 +21,7 @@ from evermind._errors import (
     Unauthorized,
     Unavailable,
 )
-from evermind._options import LockOptions
+from evermind._options import AnyOf, LockOptions
 from evermind._records import Event, Holder, Leader, Lease, LockInfo
 from evermind._telemetry import TelemetryEvent
 from evermind._version import __version__
@@ -30,6 +30,7 @@ from evermind._version import __version__
 __all__ = [  # noqa: RUF022
     "Client",
     "LockOptions",
+    "AnyOf",
     "Lock",
     "HeldLock",
     "Lease",

@@ -16,6 +16,9 @@ from evermind._time import DAY, Duration, seconds
 Endpoints: TypeAlias = str | Iterable[str] | None
 FilePath: TypeAlias = str | os.PathLike[str] | None
 
+CONTROL = re.compile("[\0-\x1f\x7f-\x9f]")
+"""The characters that the server refuses in keys, labels and messages."""
+
 _DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
 _OWNER_MAX = 128
 _API_KEY_MAX = 4096
@@ -107,7 +110,7 @@ def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") 
     if not isinstance(value, str):
         raise TypeError(f"{name} must be a str, not {type(value).__name__}")
     whole = prefix + value
-    has_control = not whole.isprintable() and re.search("[\0-\x1f\x7f-\x9f]", whole)
+    has_control = not whole.isprintable() and CONTROL.search(whole)
     if not value or has_control or len(whole.encode()) > bytes_max:
         raise ValueError(f"{name} must be 1 to {bytes_max} bytes without control characters")
     return whole
@@ -128,8 +131,9 @@ def _load_api_key(path: str, previous: str = "") -> str:
 
 def _check_api_key(api_key: object) -> str:
     if not isinstance(api_key, str) or not re.fullmatch("[!-~]+", api_key):
+        problem = "malformed" if api_key else "missing or empty"
         raise ValueError(
-            "the API key is missing or malformed: pass api_key or set EVERMIND_API_KEY, "
+            f"the API key is {problem}: pass api_key or set EVERMIND_API_KEY, "
             "which `evermind dev` prints"
         )
     return api_key

@@ -1,21 +1,42 @@
 """The options of a lock, and their validation."""
 
 import json
+import math
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias, TypedDict
 
 from evermind._config import label
-from evermind._time import Duration, millis, seconds
-
-Keys: TypeAlias = str | Iterable[str]
-"""One key, or up to 64 keys that are granted together. Duplicates are ignored."""
+from evermind._time import LEASE_MAX, Duration, millis, seconds
 
 _KEY_MAX = 512
 _KEYS_MAX = 64
 _PERMITS_MAX = 1_000_000
 _METADATA_MAX = 1024
 _WAIT_DEFAULT = 5.0
+
+
+class AnyOf:
+    """A pool, in place of a key: the lock is granted on one free member, which its `key` names.
+
+    It cannot be combined with `shared` or `limit`.
+
+    Args:
+        keys: 1 to 64 members, with up to 4,096 bytes in all. Duplicates are ignored.
+    """
+
+    def __init__(self, keys: Iterable[str]) -> None:
+        if isinstance(keys, (str, bytes)):
+            raise TypeError('a pool needs a list of keys, such as AnyOf(["a", "b"])')
+        self.keys = tuple(keys)
+        """The members, without the client's prefix."""
+
+    def __repr__(self) -> str:
+        return f"AnyOf({list(self.keys)!r})"
+
+
+Keys: TypeAlias = str | Iterable[str] | AnyOf
+"""One key, up to 64 keys that are granted together, or a pool. Duplicates are ignored."""
 
 
 class LockOptions(TypedDict, total=False):
@@ -26,7 +47,10 @@ class LockOptions(TypedDict, total=False):
     """
 
     lease: Duration | None
-    """The time for which others wait if this process dies: 1 ms to 24 h. Default: 10 s."""
+    """The time for which others wait if this process dies: 1 ms to 366 days. Default: 10 s.
+
+    `math.inf` never expires. More than 24 h needs an exclusive lock and the permission `hold`.
+    """
     wait: Duration | None
     """The longest wait for a held lock. 0 does not wait, `math.inf` has no limit. Default: 5 s."""
     shared: bool
@@ -36,7 +60,7 @@ class LockOptions(TypedDict, total=False):
     permits: int | None
     """The number of a semaphore's permits to take. Default: 1."""
     max_hold: Duration | None
-    """The time after the grant at which the lock is lost despite renewals."""
+    """The time after the grant at which the lock is lost despite renewals: up to 366 days."""
     lock_delay: Duration | None
     """The time for which the lock stays closed if its lease expires: up to 60 s."""
     fifo: bool
@@ -62,6 +86,9 @@ class Terms:
         if not _NAMES.issuperset(options):
             unknown, known = min(options.keys() - _NAMES), ", ".join(sorted(_NAMES))
             raise TypeError(f"unknown option {unknown!r}: the options are {known}")
+        field = "keys"
+        if isinstance(key, AnyOf):
+            field, key = "anyOf", key.keys
         if isinstance(key, (str, bytes)) or not isinstance(key, Iterable):
             self.keys: tuple[str, ...] = (full_key(prefix, key),)
         else:
@@ -70,8 +97,9 @@ class Terms:
                 raise ValueError(f"a lock needs 1 to {_KEYS_MAX} keys, not {len(self.keys)}")
         self.names = tuple(each.removeprefix(prefix) for each in self.keys) if prefix else self.keys
         """The keys without the prefix."""
-        body: dict[str, Any] = {"keys": self.keys} if self.keys[1:] else {"key": self.keys[0]}
+        body: dict[str, Any] = {field: self.keys} if self.keys[1:] else {"key": self.keys[0]}
         self.body = body
+        self.is_pool = "anyOf" in body
         wait = options.get("wait")
         self.has_wait = wait is not None
         self.wait = _WAIT_DEFAULT if wait is None else seconds("wait", wait)
@@ -79,9 +107,9 @@ class Terms:
         if self.uuid is not None:
             check_uuid(self.uuid, uuid_max)
         if (lease := options.get("lease")) is not None:
-            body["lease"] = millis("lease", lease)
+            body.update(lease_fields(lease))
         if (max_hold := options.get("max_hold")) is not None:
-            body["maxHold"] = millis("max_hold", max_hold)
+            body["maxHold"] = millis("max_hold", max_hold, most=LEASE_MAX)
         if (lock_delay := options.get("lock_delay")) is not None:
             body["lockDelay"] = millis("lock_delay", lock_delay, 0, 60)
         if options.get("shared"):
@@ -94,9 +122,16 @@ class Terms:
             if limit is None:
                 raise ValueError("permits needs limit, the size of the semaphore")
             body["permits"] = whole("permits", permits, limit)
-        if ("mode" in body) + ("limit" in body) + ("keys" in body) > 1:
+        if ("mode" in body) + ("limit" in body) + (field in body) > 1:
             raise ValueError("shared, limit and several keys exclude each other")
         body.update(labels(options.get("owner"), options.get("metadata")))
+
+
+def lease_fields(lease: Duration) -> dict[str, Any]:
+    """Validate a lease, and return it as the API's field."""
+    if lease == math.inf:
+        return {"noExpiry": True}
+    return {"lease": millis("lease", lease, most=LEASE_MAX)}
 
 
 def full_key(prefix: str, key: Any) -> str:
@@ -112,7 +147,7 @@ def without_prefix(prefix: str, fields: Mapping[str, Any]) -> Mapping[str, Any]:
     for name, value in fields.items():
         if name == "key" and isinstance(value, str):
             result[name] = value.removeprefix(prefix)
-        elif name == "keys" and isinstance(value, list):
+        elif name in ("keys", "anyOf") and isinstance(value, list):
             result[name] = [str(each).removeprefix(prefix) for each in value]
         elif name in ("holder", "config") and isinstance(value, dict):
             result[name] = without_prefix(prefix, value)
@@ -150,6 +185,12 @@ def labels(owner: str | None, metadata: Mapping[str, Any] | None) -> dict[str, A
             raise ValueError(f"metadata must be at most {_METADATA_MAX} bytes as JSON")
         fields["metadata"] = json.loads(text)
     return fields
+
+
+def candidate_terms(prefix: str, name: str, value: str | None, lease: Duration | None) -> Terms:
+    """Validate the options of a candidate. Its metadata tells the console that it is not stuck."""
+    options = LockOptions(owner=value, lease=lease, wait=math.inf, metadata={"election": True})
+    return Terms(prefix, name, options)
 
 
 def session_body(

@@ -15,7 +15,7 @@ class Lease:
     ) -> None:
         """@private"""  # noqa: D415
         self.key: str = keys[0]
-        """The lock's key, without the client's prefix. With several keys, the first."""
+        """The lock's key, without the client's prefix: a pool's member, or the first of several."""
         self.keys = keys
         """All keys of the grant, without the client's prefix."""
         self.uuid = uuid
@@ -49,7 +49,7 @@ class Holder:
     fencing_token: int
     """The token of the holder's grant."""
     expires_in: float
-    """The remaining lease in seconds."""
+    """The remaining lease in seconds, or `math.inf` if it never expires."""
     owner: str | None
     """The holder's label."""
     metadata: Mapping[str, Any] | None

@@ -11,6 +11,7 @@ Duration: TypeAlias = float | timedelta
 """A number of seconds, or a `timedelta`."""
 
 DAY = 86_400.0
+LEASE_MAX = 366 * DAY
 # The clocks of two machines are assumed to drift apart by at most 1 % (docs/concepts/time.md).
 _DRIFT = 0.01
 
@@ -29,6 +30,11 @@ def deadline(sent: float, span_ms: float) -> float:
     return sent + span_ms / 1000 * (1 - _DRIFT)
 
 
+def trusted_deadline(sent: float, expires_ms: float, waited_ms: float = 0) -> float:
+    """Return the deadline from one response. The hold-off after a restore covers only 24 h."""
+    return deadline(sent, waited_ms + min(expires_ms, DAY * 1000))
+
+
 def seconds(name: str, value: Duration, least: float = 0, most: float = math.inf) -> float:
     """Validate the argument `name`, and return it in seconds."""
     if isinstance(value, timedelta):
@@ -37,7 +43,7 @@ def seconds(name: str, value: Duration, least: float = 0, most: float = math.inf
         hint = "; math.inf has no limit" if most == math.inf else ""
         raise TypeError(f"{name} must be seconds or a timedelta, not {value!r}{hint}")
     if not least <= value <= most:
-        raise ValueError(f"{name} must be from {least:g} to {most:g} seconds, not {value:g}")
+        raise ValueError(f"{name} must be from {least:g} to {most:.8g} seconds, not {value}")
     return value
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import evermind
 import evermind.aio
+from evermind._http.request import Request
 from evermind.testing import DevCluster
 
 PATIENCE = 60
@@ -26,6 +27,17 @@ def eventually(condition: Callable[[], object]) -> None:
 def waiting(client: evermind.Client, key: str) -> int:
     info = client.get(key)
     return info.waiting if info else 0
+
+
+def outcomes(client: evermind.Client, key: str) -> list[str]:
+    """Return the outcomes in a lock's history with their messages, in alphabetical order."""
+    runtime, core = client._engine.started()
+    request = Request(f"/v1/history?key={client._prefix}{key}", method="GET")
+    return sorted(
+        ": ".join(record[name] for name in ("outcome", "outcomeMessage") if name in record)
+        for record in runtime.call(core.transport.call(request)).result["records"]
+        if "outcome" in record
+    )
 
 
 def aio_twin(cluster: DevCluster, client: evermind.Client) -> evermind.aio.Client:

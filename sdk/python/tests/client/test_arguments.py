@@ -26,6 +26,9 @@ import evermind.aio
         ("k", {"permits": 2}, ValueError, "needs limit"),
         ("k", {"limit": 2, "permits": 3}, ValueError, "1 to 2"),
         (["a", "b"], {"shared": True}, ValueError, "exclude"),
+        (evermind.AnyOf(["a", "b"]), {"limit": 2}, ValueError, "exclude"),
+        (evermind.AnyOf([]), {}, ValueError, "1 to 64 keys"),
+        ("k", {"lease": 4e7}, ValueError, "to 31622400 seconds"),
         ("k", {"metadata": {"a": "x" * 1024}}, ValueError, "1024 bytes"),
         ("k", {"uuid": "x" * 96}, ValueError, "1 to 95"),
         ("k", {"on_lost": 1}, TypeError, "callable"),
@@ -41,6 +44,7 @@ def test_a_wrong_lock(key: Any, options: Any, error: type[Exception], hint: str)
     [
         ({"api_key": None}, "EVERMIND_API_KEY"),
         ({"api_key": "secret\n"}, "malformed"),
+        ({"api_key": ""}, "empty"),
         ({"endpoints": []}, "empty"),
         ({"endpoints": "host:7601"}, "http"),
         ({"endpoints": "http://ann:secret@host"}, "password"),

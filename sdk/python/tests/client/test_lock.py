@@ -37,6 +37,12 @@ def test_a_held_lock_is_refused_and_described(evermind_client: Client) -> None:
         held.check()
 
 
+def test_a_lease_that_is_too_short_is_named(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=0.001)
+    with pytest.raises(evermind.LockLost, match=r"lease of 0\.001 seconds"), lock as held:
+        held.lost.wait(PATIENCE)
+
+
 def test_a_bare_acquire_outlasts_the_default_wait(
     evermind_client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

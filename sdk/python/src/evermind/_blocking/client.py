@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +16,8 @@ from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
 from evermind._errors import LockLost
 from evermind._http.transport import Transport
-from evermind._options import Keys, LockOptions, Terms, session_body
+from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
+from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import Duration
@@ -98,7 +98,7 @@ class Client:
 
         Args:
             key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
-                granted together or not at all.
+                granted together or not at all. `evermind.AnyOf(keys)` grants one free key.
             on_lost: Called once, on one of 8 callback threads, if a grant is lost. Errors are
                 logged.
             **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other `LockOptions`.
@@ -121,7 +121,7 @@ class Client:
             lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
             on_lost: Called once, on one of 8 callback threads, if leadership is lost.
         """
-        terms = Terms(self._prefix, name, {"owner": value, "lease": lease, "wait": math.inf})
+        terms = candidate_terms(self._prefix, name, value, lease)
         return Lock(self._engine, leased.campaign, terms, on_lost)
 
     def session(
@@ -194,23 +194,49 @@ class Client:
             raise
         return lease
 
-    def extend(self, key: str, uuid: str, by: Duration) -> float:
-        """Add `by` to a lease, up to 24 h. Return the seconds for which it is certain to last.
+    def extend(
+        self, key: str, uuid: str, by: Duration | None = None, *, lease: Duration | None = None
+    ) -> float:
+        """Change a lease. Return the seconds for which it is certain to last, at most 24 h.
+
+        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission `hold`.
+
+        Args:
+            key: The lock's key. For a pool, the granted member.
+            uuid: The holder's id.
+            by: The time to add.
+            lease: The new remaining time, instead of `by`. `math.inf` never expires. A shorter
+                time counts from the start of the call, even if the call fails.
 
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        return self._engine.call(plain.extend, key, uuid, by)
+        return self._engine.call(plain.extend, key, uuid, by, lease)
 
-    def release(self, key: str, uuid: str, *, after: Duration = 0) -> None:
-        """Release a lock. It stays closed for `after`, but not beyond its lease.
+    def release(
+        self,
+        key: str,
+        uuid: str,
+        *,
+        after: Duration = 0,
+        outcome: Outcome | None = None,
+        message: str | None = None,
+    ) -> None:
+        """Release a lock.
+
+        Args:
+            key: The lock's key.
+            uuid: The holder's id.
+            after: The time for which the lock stays closed, but not beyond its lease.
+            outcome: `"success"` or `"failure"`, for the lock's history.
+            message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        self._engine.call(plain.release, key, uuid, after)
+        self._engine.call(plain.release, key, uuid, release_fields(after, outcome, message))
 
     def get(self, key: str) -> LockInfo | None:
         """Return the state of a lock, or `None` if it is free. The read is linearizable."""
@@ -266,7 +292,7 @@ def create_api_key(
         endpoints: As for `Client`.
         ca_file: As for `Client`.
         name: A display name.
-        permissions: Some of `acquire`, `read` and `force`. Default: the first two.
+        permissions: Some of `acquire`, `read`, `force` and `hold`. Default: the first two.
         timeout: The time limit in seconds.
 
     Raises:

@@ -5,7 +5,7 @@ import inspect
 import threading
 import weakref
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from evermind._blocking.engine import Engine
 from evermind._blocking.runtime import Reentered, ThreadRuntime
@@ -16,8 +16,9 @@ from evermind._core.grant import Grant
 from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
 from evermind._errors import EvermindError, LockLost, LockNotAcquired
 from evermind._options import Terms
+from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
-from evermind._time import Duration, millis
+from evermind._time import Duration
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -55,7 +56,9 @@ class HeldLock(Lease):
         if not self._grant.remaining():
             raise self._grant.loss()
 
-    def release(self, after: Duration = 0) -> None:
+    def release(
+        self, after: Duration = 0, *, outcome: Outcome | None = None, message: str | None = None
+    ) -> None:
         """Release the lock, from any thread. A second call sends nothing.
 
         Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
@@ -64,24 +67,26 @@ class HeldLock(Lease):
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
                 not run twice. It ends early with the remaining lease. The call does not wait.
+            outcome: `"success"` or `"failure"`, for the lock's history.
+            message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockLost: The lock was lost before its release.
         """
-        self._release(millis("after", after, 0), is_scoped=False)
+        self._release(release_fields(after, outcome, message), is_scoped=False)
 
-    def _release(self, after_ms: int, is_scoped: bool) -> None:
+    def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
         grant = self._grant
         try:
             grant.is_returned = True
             traceparent = grant.core.config.telemetry.traceparent()
-            self._runtime.call(grant.release(after_ms, is_scoped), traceparent)
+            self._runtime.call(grant.release(fields, is_scoped), traceparent)
         except EvermindError:
             # The client has stopped, or belongs to the parent process.
             if not grant.is_released:
                 raise grant.loss() from None
         except BaseException as error:
-            self._runtime.post(functools.partial(grant.discard, after_ms))
+            self._runtime.post(functools.partial(grant.discard, fields))
             if not isinstance(error, Reentered):
                 raise
         if grant.error:
@@ -93,7 +98,8 @@ class Lock:
 
     `with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. At its end
     it releases the lock, and raises `LockLost` if the lock was lost meanwhile, unless the block
-    has raised an exception of its own.
+    has raised an exception of its own. The lock's history records whether the block has raised,
+    and the name of the exception's class.
 
     Threads may share the object: each acquires a grant of its own. The lock is not re-entrant, so
     an acquire within its own block raises `InvalidRequest` instead of waiting.
@@ -141,7 +147,9 @@ class Lock:
             return False
         return True
 
-    def release(self, after: Duration = 0) -> None:
+    def release(
+        self, after: Duration = 0, *, outcome: Outcome | None = None, message: str | None = None
+    ) -> None:
         """Release the calling thread's grant, as `HeldLock.release` does.
 
         If the object has only one grant, which is from `acquire`, another thread may release it,
@@ -150,10 +158,14 @@ class Lock:
         Raises:
             RuntimeError: There is no such grant.
         """
-        self._holds.to_release(threading.get_ident()).release(after)
+        held = self._holds.to_release(threading.get_ident())
+        held.release(after, outcome=outcome, message=message)
 
     def locked(self) -> bool:
-        """Ask the cluster whether anyone holds any of the keys. Needs the permission `read`."""
+        """Ask the cluster whether any of the keys is held, or every member of a pool.
+
+        Needs the permission `read`.
+        """
         return self._engine.call(plain.is_locked, self._terms)
 
     def owned(self) -> bool:
@@ -163,11 +175,13 @@ class Lock:
     def __enter__(self) -> HeldLock:
         return self._acquire(self._terms.wait, calling_block())
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None = None, *_: object
+    ) -> None:
         held = None
         try:
             held = self._holds.of_block(threading.get_ident(), calling_block())
-            held._release(0, is_scoped=True)
+            held._release(block_outcome(error), is_scoped=True)
         except LockLost:
             if kind is None:
                 raise

@@ -8,22 +8,15 @@ from typing import Any
 from evermind._core.accepted import Acceptance
 from evermind._core.core import Core
 from evermind._core.release import Release, Session
-from evermind._errors import (
-    EvermindError,
-    LockLost,
-    LockNotAcquired,
-    Unavailable,
-    is_unsure,
-    not_understood,
-)
+from evermind._errors import EvermindError, LockLost, LockNotAcquired, is_unsure, not_understood
 from evermind._http.attempt import Attempt, numbers
 from evermind._http.request import Request
 from evermind._options import Terms
 from evermind._runtime.task import Waiter
 from evermind._telemetry import TelemetryEvent, guarded
-from evermind._time import deadline, now
+from evermind._time import LEASE_MAX, now, trusted_deadline
 
-# The longest windows that the server allows, for one key and for several.
+# The longest windows that the server allows, for one key or a pool, and for several keys.
 _WINDOW_MAX = 600.0
 _MULTI_KEY_WINDOW_MAX = 60.0
 _LEASE_DEFAULT_MS = 10_000
@@ -48,7 +41,7 @@ class Granted:
             result, "fencingToken", "waited", "expiresIn"
         )
         self.fence_from: int = result.get("fenceFrom", 0 if config.get("limit") else self.token)
-        self.deadline = deadline(self.sent, self.waited_ms + self.expires_ms)
+        self.deadline = trusted_deadline(self.sent, self.expires_ms, self.waited_ms)
 
 
 class Acquire:
@@ -67,6 +60,8 @@ class Acquire:
     def __init__(self, core: Core, terms: Terms, wait: float, is_plain: bool = False) -> None:
         self.core = core
         self.terms = terms
+        self.keys, self.names = terms.keys, terms.names
+        """The keys with and without the prefix. After the grant of a pool, only its member."""
         self.wait = wait
         self.start = now()
         self._is_ours = not (is_plain and terms.uuid)
@@ -105,7 +100,7 @@ class Acquire:
         elif core.owner:
             body.setdefault("owner", core.owner)
         request = Request("/lock/acquire", body, overlap_after=self.overlap_after)
-        request.window_max = _MULTI_KEY_WINDOW_MAX if terms.keys[1:] else _WINDOW_MAX
+        request.window_max = _MULTI_KEY_WINDOW_MAX if "keys" in body else _WINDOW_MAX
         if self._is_ours:
             self.undo = partial(_clean_up, core, terms, self.uuid, request, session)
         else:
@@ -113,7 +108,10 @@ class Acquire:
             # call. It does so if the connection closes.
             request.alone = True
         try:
-            return Granted(await self._call_after_releases(request))
+            granted = Granted(await self._call_after_releases(request))
+            if terms.is_pool:
+                self._set_member(granted.config.get("key", ""))
+            return granted
         except EvermindError as error:
             # A refusal such as a 401 says nothing about an earlier attempt.
             is_decided = error.status in (404, 409, 423) or not request.is_uncertain
@@ -125,10 +123,15 @@ class Acquire:
         finally:
             core.slots.leave(self._waiter)
 
+    def _set_member(self, key: str) -> None:
+        if key not in self.terms.keys:
+            raise not_understood()
+        self.keys, self.names = (key,), (key.removeprefix(self.core.prefix),)
+
     def _report(self, error: BaseException | None) -> None:
         if (hook := self.core.config.telemetry.hook) and not self._is_reported:
             self._is_reported = True
-            guarded(hook, TelemetryEvent("acquire", self.terms.names[0], error, now() - self.start))
+            guarded(hook, TelemetryEvent("acquire", self.names[0], error, now() - self.start))
 
     async def _call_after_releases(self, request: Request) -> Attempt:
         """Try once more if the acquire may have overtaken an accepted release of this client."""
@@ -142,6 +145,8 @@ class Acquire:
                 raise
             for acceptance in pending:
                 await self._await_outcome(acceptance)
+                if acceptance.is_pending:
+                    raise
             if all(acceptance.is_ordered for acceptance in pending):
                 raise
         request.client = request.trouble = None
@@ -151,10 +156,7 @@ class Acquire:
         limit = self.start + self.wait + self.core.config.timeout
         try:
             acceptance.waiters.add(self._waiter)
-            while acceptance.is_pending:
-                if now() >= limit:
-                    message = f"the previous release of {self.terms.names[0]!r} is not confirmed"
-                    raise Unavailable(message, "unreachable")
+            while acceptance.is_pending and now() < limit:
                 await self.core.transport.pause(limit - now(), self._waiter)
         finally:
             acceptance.waiters.discard(self._waiter)
@@ -185,7 +187,8 @@ def _clean_up(
     # A batch stays open for its other calls, so the node does not notice this one's end.
     request.on_late = partial(_clean_up, core, terms, uuid, request, session)
     if request.may_have_arrived:
-        end = now() + max(terms.body.get("lease", _LEASE_DEFAULT_MS) / 1000, _CLEAN_UP_MIN)
+        lease = terms.body.get("lease", _LEASE_DEFAULT_MS) / 1000
+        end = now() + (LEASE_MAX if "noExpiry" in terms.body else max(lease, _CLEAN_UP_MIN))
         body = {"key": terms.keys[0], "uuid": uuid}
         # Under the acquire's client id, the release also settles a delayed copy of the acquire.
         Release(core, terms.names[0], body, session or end, request.client).detach()

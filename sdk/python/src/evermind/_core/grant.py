@@ -1,6 +1,7 @@
 """A lock that the client keeps alive."""
 
 import logging
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
@@ -9,13 +10,15 @@ from typing import Any
 from evermind._core.acquire import Acquire, Granted
 from evermind._core.release import Release, Session
 from evermind._errors import GRANT_ENDED, EvermindError, LockLost, closed, is_deliberate
+from evermind._outcome import block_outcome
 from evermind._time import now
 
 
 class Grant(ABC):
     """The life of a grant: held, then lost or released.
 
-    Other threads may read it, set `is_returned` and `handle`, and append to `signals`.
+    Other threads may read it, append to `signals`, and set `is_returned`, `handle` and
+    `closed_until`.
     """
 
     error: LockLost | None = None
@@ -26,13 +29,16 @@ class Grant(ABC):
     """True once the holder has asked for the release."""
     handle: Callable[[], object] | None = None
     """A weak reference to the object with which the application releases the lock."""
+    closed_until = -math.inf
+    """The time until which the lock stays closed after its release."""
+    _loss_hint = ""
     _on_lost: Callable[[LockLost], object] | None = None
     _release: Release | None = None
 
     def __init__(self, acquire: Acquire, granted: Granted) -> None:
         self.core = acquire.core
-        self.keys = acquire.terms.keys
-        self.names = acquire.terms.names
+        self.keys = acquire.keys
+        self.names = acquire.names
         self.uuid = acquire.uuid
         self.granted = granted
         self.signals: list[Callable[[], object]] = []
@@ -74,7 +80,8 @@ class Grant(ABC):
         if self.core.is_inherited:
             why = "it belongs to the parent of this forked process"
         why = why or ("it was released" if self.is_released else "it was not renewed in time")
-        return self.error or LockLost(f"the lock {self.names[0]!r} was lost: {why}", "lock_lost")
+        message = f"the lock {self.names[0]!r} was lost: {why}{self._loss_hint}"
+        return self.error or LockLost(message, "lock_lost")
 
     async def begin(self, acquire: Acquire) -> "Grant":
         """Start keeping the grant alive. Raise, and release it, if it cannot be used."""
@@ -118,12 +125,12 @@ class Grant(ABC):
         if self not in self.core.blocks:
             self.discard()
 
-    def discard(self, after_ms: int = 0) -> None:
+    def discard(self, fields: dict[str, Any] | None = None) -> None:
         """Release in the background. Also completes a `release` that was interrupted."""
-        if release := self._begin_release(after_ms):
+        if release := self._begin_release(fields or {}):
             release.detach()
 
-    async def release(self, after_ms: int, is_scoped: bool) -> None:
+    async def release(self, fields: dict[str, Any], is_scoped: bool) -> None:
         """Release within `timeout`, or else in the background. `error` then has any loss.
 
         The end of a block (`is_scoped`) waits only until the leader has accepted the release.
@@ -133,18 +140,21 @@ class Grant(ABC):
         # After a pause of the process, this may run before the timer.
         if self.is_held and now() >= self.deadline():
             self.review()
-        if release := self._begin_release(after_ms):
+        # The block may have stopped early because of the loss.
+        if is_scoped and self.error and fields["outcome"] == "success":
+            fields = block_outcome(self.error)
+        if release := self._begin_release(fields):
             is_async = is_scoped and self.core.config.async_release and not self.error
             error = await release.send(self.keys if is_async else ())
             if isinstance(error, GRANT_ENDED):
                 self.lose(error)
         self.signals.clear()
 
-    def _begin_release(self, after_ms: int) -> Release | None:
+    def _begin_release(self, fields: dict[str, Any]) -> Release | None:
         if not self._release and (until := self._expiry()):
-            body: dict[str, Any] = {"key": self.keys[0], "uuid": self.uuid}
-            if after_ms:
-                body["after"] = after_ms
+            body = {"key": self.keys[0], "uuid": self.uuid, **fields}
+            if (left := self.closed_until - now()) > 0:
+                body["after"] = math.ceil(left * 1000)
             self._release = Release(self.core, self.names[0], body, until)
         self.is_released = True
         self._end()

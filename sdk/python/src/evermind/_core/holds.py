@@ -146,11 +146,15 @@ def refuse_reentry(core: Core, terms: Terms, caller: object) -> None:
         return
     asked = terms.body
     permits = asked.get("permits", 1)
+    free_members = set(terms.keys)
     for holder, grant in _enclosing.get():
         # An interrupted release continues in the background.
         if holder != caller or grant.is_returned:
             continue
         if not grant.is_held or grant.core is not core or set(grant.keys).isdisjoint(terms.keys):
+            continue
+        free_members.difference_update(grant.keys)
+        if terms.is_pool and free_members:
             continue
         held = grant.granted.config
         if "mode" in asked and held.get("mode") == "shared":

@@ -7,10 +7,12 @@ from evermind._core.grant import Grant
 from evermind._core.renewal import Renewal
 from evermind._errors import EvermindError, LockLost
 from evermind._http.attempt import numbers
-from evermind._time import DAY, deadline, now
+from evermind._time import DAY, LEASE_MAX, deadline, now, trusted_deadline
 
-# The longest remaining lease to extend to: 1 min below the server's limit.
-_FILL_MAX = DAY - 60
+# An extension stays this far below the server's limit on the remaining lease.
+_FILL_MARGIN = 60.0
+# A shorter lease may not outlast a round trip or a pause.
+_SHORT_LEASE = 1.0
 # A frozen node cannot deliver a grant, so a candidate asks another well within the default lease.
 _CANDIDATE_OVERLAP = 4.0
 
@@ -25,6 +27,10 @@ class LeasedGrant(Grant):
         """The latest time at which the lease ends."""
         self._estimated_end = self._expires
         """Determines the next extension, never the deadline."""
+        self._earliest_end = deadline(granted.sent, granted.waited_ms + granted.expires_ms)
+        """The deadline without its limit of 24 h."""
+        if self._lease < _SHORT_LEASE:
+            self._loss_hint = f"; hint: a lease of {self._lease:g} seconds may be too short"
         self._call_end = acquire.start + acquire.wait + self.core.config.timeout
         self._renewal = Renewal(self.core, self._lease, granted.deadline, self)
 
@@ -50,8 +56,10 @@ class LeasedGrant(Grant):
     async def renew(self, by_ms: int = 0) -> float:
         """Extend the lease, and return the new deadline."""
         self.warn_if_dropped()
-        unused = max(0, self._estimated_end - now())
-        by_ms = by_ms or max(1, int((min(self._lease, _FILL_MAX) - unused) * 1000))
+        start, is_long = now(), self._lease > DAY
+        unused = max(0, self._estimated_end - start)
+        fill_max = (LEASE_MAX if is_long else DAY) - _FILL_MARGIN
+        by_ms = by_ms or max(1, int((min(self._lease, fill_max) - unused) * 1000))
         body = {"key": self.keys[0], "uuid": self.uuid, "extendBy": by_ms}
         try:
             attempt = await self.core.transport.call(self._renewal.request("/lock/extend", body))
@@ -59,6 +67,9 @@ class LeasedGrant(Grant):
             left_ms = error.body.get("maxHoldLeft")
             if isinstance(left_ms, int) and 0 < left_ms < by_ms:
                 return await self.renew(left_ms)
+            if left_ms == 0 and is_long:
+                # The lease cannot grow, but the refusal confirms the grant.
+                return min(self._earliest_end, deadline(start, DAY * 1000))
             raise
         expires_ms, token = numbers(attempt.result, "expiresIn", "fencingToken")
         if token != self.granted.token:
@@ -67,7 +78,8 @@ class LeasedGrant(Grant):
         # Counting from the arrival of the response would shorten the next lease by its delay.
         earliest = attempt.sent + expires_ms / 1000
         self._estimated_end = min(max(self._estimated_end + by_ms / 1000, earliest), self._expires)
-        return deadline(attempt.sent, expires_ms)
+        self._earliest_end = deadline(attempt.sent, expires_ms)
+        return trusted_deadline(attempt.sent, expires_ms)
 
 
 async def take(acquire: Acquire) -> Grant:

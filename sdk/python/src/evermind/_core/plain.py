@@ -1,5 +1,6 @@
 """The calls that correspond to one request of the API."""
 
+import math
 from collections.abc import Iterable
 from typing import Any
 from urllib.parse import urlencode
@@ -11,30 +12,36 @@ from evermind._errors import EvermindError, LockNotFound, not_understood
 from evermind._http.attempt import numbers
 from evermind._http.request import Request
 from evermind._http.transport import Transport
-from evermind._options import Terms, check_uuid, full_key, whole
+from evermind._options import Terms, check_uuid, full_key, lease_fields, whole
 from evermind._records import Holder, Lease, LockInfo
-from evermind._time import Duration, deadline, millis, now
+from evermind._time import LEASE_MAX, Duration, millis, now, trusted_deadline
 
 
 async def acquire(call: Acquire) -> Lease:
     """Acquire a lock for one lease."""
     granted = await call.send()
-    return Lease(call.terms.names, call.uuid, granted.token, granted.fence_from, granted.deadline)
+    return Lease(call.names, call.uuid, granted.token, granted.fence_from, granted.deadline)
 
 
-async def extend(core: Core, key: str, uuid: str, by: Duration) -> float:
-    """Extend a lease, and return its remaining seconds."""
-    body = {**_holder(core, key, uuid), "extendBy": millis("by", by)}
+async def extend(
+    core: Core, key: str, uuid: str, by: Duration | None, lease: Duration | None
+) -> float:
+    """Extend or set a lease, and return its remaining seconds."""
+    body = _holder(core, key, uuid)
+    if by is not None and lease is None:
+        body["extendBy"] = millis("by", by, most=LEASE_MAX)
+    elif lease is not None and by is None:
+        body.update(lease_fields(lease))
+    else:
+        raise TypeError("pass either by, which adds time, or lease, which sets the remaining time")
     attempt = await core.transport.call(Request("/lock/extend", body))
     (expires_ms,) = numbers(attempt.result, "expiresIn")
-    return max(0.0, deadline(attempt.sent, expires_ms) - now())
+    return max(0.0, trusted_deadline(attempt.sent, expires_ms) - now())
 
 
-async def release(core: Core, key: str, uuid: str, after: Duration) -> None:
+async def release(core: Core, key: str, uuid: str, fields: dict[str, Any]) -> None:
     """Release a lock. It is not repeated later, because the caller may use its uuid again."""
-    body = _holder(core, key, uuid)
-    if after_ms := millis("after", after, 0):
-        body["after"] = after_ms
+    body = _holder(core, key, uuid) | fields
     try:
         await core.transport.call(Request("/lock/release", body, hedge=RELEASE_HEDGE))
     except EvermindError as error:
@@ -70,12 +77,15 @@ async def get(core: Core, key: str, timeout: float | None = None) -> LockInfo | 
 
 
 async def is_locked(core: Core, terms: Terms) -> bool:
-    """Return `True` if any of the keys is held."""
+    """Return `True` if any of the keys is held, or every member of a pool."""
     end = now() + core.config.timeout
     for key in terms.names:
-        if await get(core, key, end - now()):
+        is_held = await get(core, key, end - now()) is not None
+        if is_held and not terms.is_pool:
             return True
-    return False
+        if terms.is_pool and not is_held:
+            return False
+    return terms.is_pool
 
 
 def holders(lock: dict[str, Any]) -> list[dict[str, Any]]:
@@ -104,4 +114,5 @@ def _holder(core: Core, key: str, uuid: str) -> dict[str, Any]:
 def _holder_fields(holder: dict[str, Any]) -> tuple[int, float, Any, Any, bool]:
     token, expires_ms = numbers(holder, "fencingToken", "expiresIn")
     is_released = holder.get("released", False)
-    return token, expires_ms / 1000, holder.get("owner"), holder.get("metadata"), is_released
+    expires_in = math.inf if holder.get("noExpiry") else expires_ms / 1000
+    return token, expires_in, holder.get("owner"), holder.get("metadata"), is_released

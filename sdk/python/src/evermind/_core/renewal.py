@@ -8,10 +8,12 @@ from evermind._errors import GRANT_ENDED, EvermindError, closed
 from evermind._http.request import Request
 from evermind._runtime.task import Waiter
 from evermind._runtime.timers import Timer
-from evermind._time import now
+from evermind._time import DAY, now
 
 # The delay after a failed renewal.
 _AGAIN = 0.5
+# The interval at which a lease above 24 h is renewed, so that its holder learns of its end.
+_CONFIRM_EVERY = 60.0
 # Renewals start at multiples of 1 % of the lease, or of this time, so that they share batches.
 _TICK_MAX = 0.1
 
@@ -27,7 +29,10 @@ class Renewed(Protocol):
 
 
 class Renewal:
-    """Renews when two thirds of `span` are left, and reports the loss at the deadline."""
+    """Renews when two thirds of `span` are left, and reports the loss at the deadline.
+
+    A `span` above 24 h is renewed every minute.
+    """
 
     is_running = False
     _timer: Timer | None = None
@@ -39,6 +44,7 @@ class Renewal:
         self.deadline = deadline
         self._core = core
         self._span = span
+        self._confirmed = now()
         self._owner: Renewed | None = owner
 
     def request(self, path: str, body: dict[str, object]) -> Request:
@@ -55,7 +61,9 @@ class Renewal:
         if time >= self.deadline:
             self._owner.lose(self._request.trouble if self._request else None)
             return
-        due = max(self.deadline - self._span * 2 / 3, self._not_before)
+        is_long = self._span > DAY
+        due = self._confirmed + _CONFIRM_EVERY if is_long else self.deadline - self._span * 2 / 3
+        due = max(due, self._not_before)
         if time >= due and not self.is_running:
             self.is_running = True
             self._core.runtime.spawn(self._run())
@@ -90,6 +98,7 @@ class Renewal:
                 self._owner.lose(error)
         else:
             self._request = None
+            self._confirmed = now()
             # Another thread may have seen the deadline pass, and a loss is final.
             if now() < self.deadline:
                 self.deadline = deadline

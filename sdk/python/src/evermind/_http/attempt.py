@@ -62,6 +62,8 @@ class Attempt:
     """True if it must not be, or was not, part of a batch."""
     may_wait = False
     """True if the body has a window."""
+    has_outcome = False
+    """True if the body is a release with the field `outcome`."""
     is_repeat = False
     is_accepted = False
     """True once the leader has ordered the release. Its outcome follows."""
@@ -106,7 +108,8 @@ class Attempt:
 
     def accept(self) -> None:
         """Take an acceptance, which another member of the batch may have asked for."""
-        if self.is_open and self.request.on_accept and not self.is_repeat:
+        if self.is_open and self.prefers_async():
+            assert self.request.on_accept
             self.is_accepted = True
             self.request.on_accept()
 
@@ -175,8 +178,12 @@ class Attempt:
     def is_final(self) -> bool:
         """Return `True` if the attempt has the outcome of its call."""
         if self.error:
-            return not (self.is_temporary() or self._is_lapsed())
+            return not (self.is_temporary() or self._is_lapsed() or self.is_outcome_refused())
         return self.is_done and not self.is_queued()
+
+    def is_outcome_refused(self) -> bool:
+        """Return `True` if the node may accept the release without the field `outcome`."""
+        return self.has_outcome and self.error is not None and self.error.status == 400
 
     def is_untrusted(self) -> bool:
         """Return `True` if the node has no certificate that the client accepts."""

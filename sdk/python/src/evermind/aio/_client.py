@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +11,8 @@ from evermind._core.acquire import Acquire
 from evermind._core.session import KeptSession
 from evermind._core.watcher import Leaders, Watcher
 from evermind._http.transport import Transport
-from evermind._options import Keys, LockOptions, Terms, session_body
+from evermind._options import Keys, LockOptions, Terms, candidate_terms, session_body
+from evermind._outcome import Outcome, release_fields
 from evermind._records import Event, Leader, Lease, LockInfo
 from evermind._telemetry import Telemetry, TelemetryEvent
 from evermind._time import Duration
@@ -69,7 +69,7 @@ class Client:
 
         Args:
             key: 1 to 512 bytes without control characters, or up to 64 such keys, which are
-                granted together or not at all.
+                granted together or not at all. `evermind.AnyOf(keys)` grants one free key.
             **options: `lease` (10 s), `wait` (5 s), `shared`, `limit` and the other
                 `evermind.LockOptions`.
         """
@@ -85,7 +85,7 @@ class Client:
             value: Shown to observers, such as an address: 1 to 128 bytes. Default: the owner.
             lease: The longest time until another candidate replaces a failed leader. Default: 10 s.
         """
-        terms = Terms(self._prefix, name, {"owner": value, "lease": lease, "wait": math.inf})
+        terms = candidate_terms(self._prefix, name, value, lease)
         return Lock(self._engine, leased.campaign, terms)
 
     async def session(
@@ -158,23 +158,49 @@ class Client:
             raise
         return lease
 
-    async def extend(self, key: str, uuid: str, by: Duration) -> float:
-        """Add `by` to a lease, up to 24 h. Return the seconds for which it is certain to last.
+    async def extend(
+        self, key: str, uuid: str, by: Duration | None = None, *, lease: Duration | None = None
+    ) -> float:
+        """Change a lease. Return the seconds for which it is certain to last, at most 24 h.
+
+        Up to 366 days may remain. More than 24 h needs an exclusive lock and the permission `hold`.
+
+        Args:
+            key: The lock's key. For a pool, the granted member.
+            uuid: The holder's id.
+            by: The time to add.
+            lease: The new remaining time, instead of `by`. `math.inf` never expires. A shorter
+                time counts from the start of the call, even if the call fails.
 
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        return await self._engine.call(plain.extend, key, uuid, by)
+        return await self._engine.call(plain.extend, key, uuid, by, lease)
 
-    async def release(self, key: str, uuid: str, *, after: Duration = 0) -> None:
-        """Release a lock. It stays closed for `after`, but not beyond its lease.
+    async def release(
+        self,
+        key: str,
+        uuid: str,
+        *,
+        after: Duration = 0,
+        outcome: Outcome | None = None,
+        message: str | None = None,
+    ) -> None:
+        """Release a lock.
+
+        Args:
+            key: The lock's key.
+            uuid: The holder's id.
+            after: The time for which the lock stays closed, but not beyond its lease.
+            outcome: `"success"` or `"failure"`, for the lock's history.
+            message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockNotFound: The lock is free.
             NotOwner: Another uuid holds the lock.
         """
-        await self._engine.call(plain.release, key, uuid, after)
+        await self._engine.call(plain.release, key, uuid, release_fields(after, outcome, message))
 
     async def get(self, key: str) -> LockInfo | None:
         """Return the state of a lock, or `None` if it is free. The read is linearizable."""

@@ -14,8 +14,9 @@ from evermind._core.grant import Grant
 from evermind._core.holds import Holds, Take, calling_block, refuse_reentry, wait_of
 from evermind._errors import EvermindError, LockLost, LockNotAcquired
 from evermind._options import Terms
+from evermind._outcome import Outcome, block_outcome, release_fields
 from evermind._records import Lease
-from evermind._time import Duration, millis
+from evermind._time import Duration
 from evermind.aio._engine import Engine
 from evermind.aio._runtime import LoopRuntime
 
@@ -57,7 +58,9 @@ class HeldLock(Lease):
         if not self._grant.remaining():
             raise self._grant.loss()
 
-    async def release(self, after: Duration = 0) -> None:
+    async def release(
+        self, after: Duration = 0, *, outcome: Outcome | None = None, message: str | None = None
+    ) -> None:
         """Release the lock, from any task or event loop. A second call sends nothing.
 
         Takes at most the client's `timeout`. An unconfirmed release is logged as a warning, and is
@@ -66,22 +69,24 @@ class HeldLock(Lease):
         Args:
             after: The time for which the lock stays closed to everyone, so that a short job does
                 not run twice. It ends early with the remaining lease. The call does not wait.
+            outcome: `"success"` or `"failure"`, for the lock's history.
+            message: A text for the history, which needs an `outcome`. It is cut to 256 bytes.
 
         Raises:
             LockLost: The lock was lost before its release.
         """
-        await self._release(millis("after", after, 0), is_scoped=False)
+        await self._release(release_fields(after, outcome, message), is_scoped=False)
 
-    async def _release(self, after_ms: int, is_scoped: bool) -> None:
+    async def _release(self, fields: dict[str, Any], is_scoped: bool) -> None:
         grant = self._grant
         grant.is_returned = True
         if not self._has_cancelled:
             self._block = None
         try:
             traceparent = grant.core.config.telemetry.traceparent()
-            await self._runtime.call(grant.release(after_ms, is_scoped), traceparent)
+            await self._runtime.call(grant.release(fields, is_scoped), traceparent)
         except BaseException as error:
-            self._runtime.post(functools.partial(grant.discard, after_ms))
+            self._runtime.post(functools.partial(grant.discard, fields))
             if not isinstance(error, EvermindError):
                 raise
             # The client or its loop has stopped, or belongs to the parent process.
@@ -117,7 +122,8 @@ class Lock:
     `async with lock as held:` waits for the option `wait`, and then raises `LockNotAcquired`. If
     the lock is lost, the block is cancelled, as with `asyncio.timeout`, and raises `LockLost`,
     unless it has raised an exception of its own. A cancelled acquire leaves the queue. If an
-    async generator yields within the block, the cancellation hits its consumer instead.
+    async generator yields within the block, the cancellation hits its consumer instead. The lock's
+    history records whether the block has raised, and the name of the exception's class.
 
     Tasks may share the object: each acquires a grant of its own. The lock is not re-entrant, so an
     acquire within its own block raises `InvalidRequest`. A task that the block has started waits.
@@ -154,7 +160,9 @@ class Lock:
         self._holds.note_acquire(caller)
         return self._try(caller, wait_of(self._terms, blocking, timeout))
 
-    def release(self, after: Duration = 0) -> Coroutine[Any, Any, None]:
+    def release(
+        self, after: Duration = 0, *, outcome: Outcome | None = None, message: str | None = None
+    ) -> Coroutine[Any, Any, None]:
         """Release the calling task's grant, as `HeldLock.release` does.
 
         If the object has only one grant, which is from `acquire`, another task may release it,
@@ -163,10 +171,14 @@ class Lock:
         Raises:
             RuntimeError: There is no such grant.
         """
-        return self._holds.to_release(asyncio.current_task()).release(after)
+        held = self._holds.to_release(asyncio.current_task())
+        return held.release(after, outcome=outcome, message=message)
 
     async def locked(self) -> bool:
-        """Ask the cluster whether anyone holds any of the keys. Needs the permission `read`."""
+        """Ask the cluster whether any of the keys is held, or every member of a pool.
+
+        Needs the permission `read`.
+        """
         return await self._engine.call(plain.is_locked, self._terms)
 
     def owned(self) -> bool:
@@ -176,12 +188,14 @@ class Lock:
     async def __aenter__(self) -> HeldLock:
         return await self._acquire(asyncio.current_task(), self._terms.wait, calling_block())
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None = None, *_: object
+    ) -> None:
         held = self._holds.of_block(asyncio.current_task(), calling_block())
         self._holds.forget(held)
         was_cancelled_by_loss = held._leave_block() and kind is asyncio.CancelledError
         try:
-            await held._release(0, is_scoped=True)
+            await held._release(block_outcome(error), is_scoped=True)
         except LockLost:
             if kind is None or was_cancelled_by_loss:
                 raise

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 import evermind
 from evermind import aio
 from evermind._blocking.lock import finished
-from evermind._time import DAY, Duration, now, seconds
+from evermind._time import LEASE_MAX, Duration, now, seconds
 
 __all__ = ["skip_if_locked"]
 
@@ -53,7 +53,8 @@ def skip_if_locked(
 
     A skipped call returns `None` at once, and is logged at INFO. If the lock cannot be requested,
     the call raises an `EvermindError` and does not run. If the lock is lost, the call raises
-    `LockLost`: an async function is cancelled, and any other runs to its end first.
+    `LockLost`: an async function is cancelled, and any other runs to its end first. The lock's
+    history records whether each run has succeeded.
 
     The retry of a Celery task is never skipped. It waits for up to 30 s, and then raises
     `LockNotAcquired`.
@@ -64,13 +65,14 @@ def skip_if_locked(
             An argument must format the same in every process, as strings and numbers do.
         min_hold: Keep the lock for this many seconds after the start, even if the function
             returns or raises earlier. The call does not wait for that. It stops a machine whose
-            clock is late from running a short job again. At most 24 hours.
+            clock is late from running a short job again. At most 366 days; more than 24 hours
+            needs the permission `hold`.
         lease: The seconds for which the lock stays held if the process dies. The default is 10 or
             `min_hold`, whichever is longer. It does not limit the run time.
     """
-    hold = seconds("min_hold", min_hold, most=DAY)
+    hold = seconds("min_hold", min_hold, most=LEASE_MAX)
     # A release cannot keep the lock beyond its lease.
-    lease = max(10, hold) if lease is None else seconds("lease", lease, max(hold, 0.001), DAY)
+    lease = max(10, hold) if lease is None else seconds("lease", lease, max(hold, 0.001), LEASE_MAX)
 
     def decorate(task: Callable[..., Any]) -> Callable[..., Any]:
         if inspect.isgeneratorfunction(task) or inspect.isasyncgenfunction(task):
@@ -92,20 +94,15 @@ def skip_if_locked(
                             raise
                         _skip_or_raise(error)
                         return None
-                    until = now() + hold
+                    held._grant.closed_until = now() + hold
                     try:
                         return finished(task(*args, **kwargs))
                     except Exception as error:
                         # `min_hold` would keep the retry out.
                         celery = sys.modules.get("celery.exceptions")
                         if celery and isinstance(error, celery.Retry):
-                            until = 0
+                            held._grant.closed_until = now()
                         raise
-                    finally:
-                        # Leaving the block reports a loss, unless the task has raised.
-                        if (left := until - now()) > 0:
-                            with contextlib.suppress(evermind.LockLost):
-                                held.release(after=left)
 
             return run
 
@@ -121,13 +118,8 @@ def skip_if_locked(
                     except evermind.EvermindError as error:
                         _skip_or_raise(error)
                         return None
-                    until = now() + hold
-                    try:
-                        return await task(*args, **kwargs)
-                    finally:
-                        if (left := until - now()) > 0:
-                            with contextlib.suppress(evermind.LockLost):
-                                await held.release(after=left)
+                    held._grant.closed_until = now() + hold
+                    return await task(*args, **kwargs)
 
             return run_async
 

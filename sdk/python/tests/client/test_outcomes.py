@@ -1,0 +1,50 @@
+"""The outcomes that only Python has, as the history records them."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from evermind import Client
+from evermind.integrations.tasks import skip_if_locked
+from evermind.testing import DevCluster
+
+from .support import aio_twin, eventually, outcomes
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome"),
+    [
+        (SystemExit(0), "success"),
+        (SystemExit(1), "failure: SystemExit"),
+        (KeyError("secret"), "failure: KeyError"),
+    ],
+)
+def test_a_task_with_min_hold(evermind_client: Client, error: BaseException, outcome: str) -> None:
+    @skip_if_locked(evermind_client, "k", min_hold=600)
+    def task() -> None:
+        raise error
+
+    with pytest.raises(type(error)):
+        task()
+    eventually(lambda: outcomes(evermind_client, "k") == [outcome])
+
+
+def test_a_cancelled_block(evermind_cluster: DevCluster, evermind_client: Client) -> None:
+    @aio_twin(evermind_cluster, evermind_client).lock("k", lease=600)
+    async def work() -> None:
+        raise asyncio.CancelledError
+
+    with suppress(asyncio.CancelledError):
+        asyncio.run(work())
+    eventually(lambda: outcomes(evermind_client, "k") == ["failure: CancelledError"])
+
+
+def test_an_explicit_release_overrides_its_block(evermind_client: Client) -> None:
+    lock = evermind_client.lock("k", lease=600)
+    with lock:
+        with pytest.raises(ValueError, match="outcome must be"):
+            lock.release(message="alone")
+        # `os.fsdecode` returns such surrogates.
+        lock.release(outcome="failure", message="bad\udcff")
+    eventually(lambda: outcomes(evermind_client, "k") == ["failure: bad?"])
