@@ -62,6 +62,7 @@ pub static CONSOLE: Site = Site {
         embed!("app/views/audit.js", SCRIPT),
         embed!("app/views/events.js", SCRIPT),
         embed!("app/views/events/feed.js", SCRIPT),
+        embed!("app/views/help.js", SCRIPT),
         embed!("app/views/licences/costs.js", SCRIPT),
         embed!("app/views/licences/dialogs.js", SCRIPT),
         embed!("app/views/licences/index.js", SCRIPT),

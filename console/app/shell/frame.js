@@ -5,7 +5,6 @@ import { live, useLive } from '../data/live.js';
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from '../ui/html.js';
 import { Icon } from '../ui/icon.js';
 import { Alert, Badge, Empty, Loading, Page } from '../ui/parts.js';
-import { Lock } from '../views/lock/index.js';
 import { Locks } from '../views/locks/index.js';
 import { Overview } from '../views/overview/index.js';
 import { Brand } from './login.js';
@@ -29,11 +28,12 @@ const lazy = (load) => (props) => {
 const VIEWS = new Map([
   ['', { label: 'Overview', View: Overview }],
   ['locks', { label: 'Locks', View: Locks }],
-  ['lock', { View: Lock }],
+  ['lock', { View: lazy(async () => (await import('../views/lock/index.js')).Lock) }],
   ['sessions', { label: 'Sessions', View: lazy(async () => (await import('../views/sessions.js')).Sessions) }],
   ['events', { label: 'Events', View: lazy(async () => (await import('../views/events.js')).Events) }],
   ['licences', { label: 'Licences', View: lazy(async () => (await import('../views/licences/index.js')).Licences) }],
   ['audit', { label: 'Audit log', View: lazy(async () => (await import('../views/audit.js')).Audit) }],
+  ['help', { label: 'Help', View: lazy(async () => (await import('../views/help.js')).Help) }],
 ]);
 
 const NotFound = () =>

@@ -2,6 +2,7 @@
 
 const NUMBER = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
+const DAY = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' });
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 
 /** Returns "850 ms", "12 s", "3 min 5 s", "2 h 10 min" or "3 d 4 h". @param {number | null} [ms] */
@@ -28,6 +29,18 @@ export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 
 /** @param {string | number | null} [at] */
 export const date = (at) => (at ? DATE.format(new Date(at)) : '–');
+
+/** Returns the day and the month. @param {number} ms */
+export const shortDate = (ms) => DAY.format(ms);
+
+/** @param {number} ms */
+export const ago = (ms) => (Date.now() - ms < 1000 ? 'just now' : `${duration(Math.floor((Date.now() - ms) / 1000) * 1000)} ago`);
+
+/** Returns the value of a `datetime-local` input. @param {number} ms */
+export const localInput = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+
+/** Removes the process id from a default owner, `user@host:pid`. @param {string} [owner] */
+export const withoutPid = (owner) => owner?.replace(/^([^\s/]+):\d+$/, '$1');
 
 /** @param {number} ms */
 export const time = (ms) => TIME.format(ms);

@@ -1,6 +1,7 @@
 // Small components that all views use.
 
 import { href } from '../shell/routes.js';
+import { withoutPid } from './format.js';
 import { html, useEffect } from './html.js';
 import { Icon } from './icon.js';
 
@@ -24,12 +25,13 @@ export function Page({ title, subtitle, above, badge, actions, children }) {
   `;
 }
 
-/** @param {{ title?: Child, note?: Child, actions?: Child, flush?: boolean, children?: Child }} props */
-export const Card = ({ title, note, actions, flush, children }) => html`
+/** @param {{ title?: Child, help?: string, note?: Child, actions?: Child, flush?: boolean, children?: Child }} props */
+export const Card = ({ title, help, note, actions, flush, children }) => html`
   <section class="card">
     ${title &&
     html`<div class="card-head">
       <h2>${title}</h2>
+      ${help && html`<${HelpLink} topic=${help} />`}
       ${note && html`<span class="muted">${note}</span>`}
       ${actions && html`<div class="actions">${actions}</div>`}
     </div>`}
@@ -37,9 +39,9 @@ export const Card = ({ title, note, actions, flush, children }) => html`
   </section>
 `;
 
-/** @param {{ tone?: Tone, children?: Child }} props */
-export const Badge = ({ tone = 'neutral', children }) =>
-  html`<span class="badge ${tone}"><${Icon} name=${tone} />${children}</span>`;
+/** @param {{ tone?: Tone, icon?: string, children?: Child }} props */
+export const Badge = ({ tone = 'neutral', icon = tone, children }) =>
+  html`<span class="badge ${tone}"><${Icon} name=${icon} />${children}</span>`;
 
 /** @param {{ label: string, value: Child, note?: Child, tone?: Tone }} props */
 export const Stat = ({ label, value, note, tone }) => html`
@@ -87,6 +89,39 @@ export const Search = ({ label, value, placeholder, onInput }) => html`
 export const LockLink = ({ name, identity }) =>
   html`<a class="mono" title=${name} href=${href('lock', { key: name, ...(identity && { identity }) })}><bdi>${name}</bdi></a>`;
 
-/** @param {{ name?: string | null }} props */
-export const Owner = ({ name }) =>
-  name ? html`<bdi title=${name}>${name}</bdi>` : html`<span class="muted">unnamed client</span>`;
+/**
+ * An HTTP URL without its trailing punctuation. Clients choose these texts, so a URL must show its
+ * real host: it has only ASCII characters, and no user name.
+ */
+const WEB_URL = /(\bhttps?:\/\/[\w.:[\]-]*[\w\]](?:[/?#](?:[!#-;=?-~]*[\w/=#-])?)?)(?=[.,;:!?)"'>]*(?:\s|$))/;
+
+/** Shows a client's text, with its URLs as links. @param {{ text: string }} props */
+export const Linked = ({ text }) => html`<bdi title=${text}>${text.split(WEB_URL).map((part, at) =>
+  at % 2 === 0 ? part : html`<a class="external" dir="ltr" href=${part} target="_blank" rel="noopener noreferrer">${part}</a>`)}</bdi>`;
+
+/** Links to the owner's URL, or else to its locks. @param {{ name?: string | null }} props */
+export function Owner({ name }) {
+  if (!name) return html`<span class="muted">unnamed client</span>`;
+  if (WEB_URL.test(name)) return html`<${Linked} text=${name} />`;
+  return html`<a class="quiet" title="Locks of ${name}" href=${href('locks', { q: withoutPid(name) })}><bdi>${name}</bdi></a>`;
+}
+
+/** @param {{ metadata?: object }} props */
+export const Metadata = ({ metadata = {} }) => Object.keys(metadata).length > 0 && html`<dl class="metadata">
+  ${Object.entries(metadata).map(([name, value]) => html`<div>
+    <dt><bdi>${name}</bdi></dt><dd><${Linked} text=${typeof value === 'string' ? value : JSON.stringify(value)} /></dd>
+  </div>`)}
+</dl>`;
+
+const TOKEN_DIGITS = 5;
+
+/** Shows the last digits of a fencing token. A click selects all digits. @param {{ value?: number }} props */
+export function Token({ value }) {
+  const text = `${value ?? '–'}`;
+  const head = text.slice(0, -TOKEN_DIGITS);
+  return html`<span class="token mono muted" title=${value}>${head && html`<span>${head}</span>`}${text.slice(-TOKEN_DIGITS)}</span>`;
+}
+
+/** @param {{ topic: string }} props */
+export const HelpLink = ({ topic }) =>
+  html`<a class="help" href=${href('help', { topic })} title="Help" aria-label="Help on ${topic}"><${Icon} name="help" /></a>`;

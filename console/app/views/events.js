@@ -6,7 +6,7 @@
 import { setParams } from '../shell/routes.js';
 import { count, date, duration, plural, time, words } from '../ui/format.js';
 import { html, useState } from '../ui/html.js';
-import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search } from '../ui/parts.js';
+import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
 import { Pager, Table } from '../ui/table.js';
 import { KEPT_MAX, useFeed } from './events/feed.js';
 
@@ -56,7 +56,7 @@ const COLUMNS = [
   { name: 'Lock', cell: ({ key }) => key && html`<${LockLink} name=${key} />` },
   { name: 'Owner', cell: ({ owner }) => html`<${Owner} name=${owner} />` },
   { name: 'Details', cell: (entry) => describe(entry) && html`<span class="muted" title=${describe(entry)}>${describe(entry)}</span>` },
-  { name: 'Token', numeric: true, cell: ({ fencingToken }) => fencingToken && html`<span class="mono muted">${fencingToken}</span>` },
+  { name: 'Token', numeric: true, width: 's', cell: ({ fencingToken }) => fencingToken && html`<${Token} value=${fencingToken} />` },
 ];
 
 /** @param {ViewProps} props */

@@ -10,7 +10,7 @@ import { FormDialog, toast } from '../ui/dialog.js';
 import { count, duration, plural } from '../ui/format.js';
 import { html, useState } from '../ui/html.js';
 import { Deadlock } from '../ui/lock.js';
-import { Alert, Badge, Card, Empty, Facts, Failed, Owner, Page, Search, Stat } from '../ui/parts.js';
+import { Alert, Badge, Card, Empty, Facts, Failed, Metadata, Owner, Page, Search, Stat } from '../ui/parts.js';
 import { Pager, Table } from '../ui/table.js';
 
 /** @typedef {Schemas['SessionView'] & { left: number, wait?: Schemas['WaitEdge'] }} Row */
@@ -48,7 +48,7 @@ const Details = ({ row }) => html`
       ['API key', html`<span class="mono">${row.apiKey}</span>`],
     ]}
   />
-  ${row.metadata && html`<pre>${JSON.stringify(row.metadata, null, 2)}</pre>`}
+  <${Metadata} metadata=${row.metadata} />
 `;
 
 /** @param {{ row: Row, path: string, onClosed: () => void, onClose: () => void }} props */

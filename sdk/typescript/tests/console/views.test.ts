@@ -71,7 +71,7 @@ describe('every view of the console', () => {
     await page.getByRole('alert').filter({ hasText: 'Deadlock' }).waitFor();
     await visit('overview', '', 'Overview');
     await visit('locks', 'locks', 'Locks');
-    await rows(page, 'Locks').getByRole('link', { name: HOSTILE }).click();
+    await rows(page, 'Locks').getByRole('rowheader').getByRole('link', { name: HOSTILE }).click();
     await rows(page, 'Holders').getByRole('definition').getByText(HOSTILE).waitFor();
     await visit('lock', `lock?key=${encodeURIComponent(HOSTILE)}`, HOSTILE);
     const dialog = await startRelease(page, HOSTILE, HOSTILE);
@@ -140,7 +140,7 @@ describe('every view of the console', () => {
     const { config } = await tenant.hold('before', 'ann');
     await tenant.client.release({ key: 'before', uuid: config.uuid });
     const page = await open(tenant.apiKey, 'events');
-    const shown = () => rows(page, 'Events').getByRole('link').allTextContents();
+    const shown = () => rows(page, 'Events').locator('[data-label=Lock]').allTextContents();
     await rows(page, 'Events', 'Released').waitFor();
     await button(page, 'Pause').click();
     await tenant.hold('during', 'ben');

@@ -1,0 +1,85 @@
+// The help. It is part of the console, because a cluster's network often reaches no other server.
+
+import { html, useEffect } from '../ui/html.js';
+import { Card, Facts, Page } from '../ui/parts.js';
+
+/** @import { ViewProps } from '../data/types.js' */
+
+const STATES = [
+  ['Held', 'A client has the lock, and no request waits.'],
+  ['Contended', 'Requests wait in the queue.'],
+  ['Elected', 'A leader has the lock. Other candidates stand by, which is normal.'],
+  ['On hold', 'A person has blocked the lock, and has given a reason.'],
+  ['Cooling down', 'The job has finished. The lock stays blocked for its minimum hold time.'],
+  ['Deadlocked', 'Sessions wait for each other. Evict a waiter to break the cycle.'],
+];
+
+/** `operation` is the tag and the id of a route in the API reference. */
+const TOPICS = [
+  {
+    id: 'runs',
+    title: 'Runs and history',
+    text: `Each grant is a run. A client reports success or failure with its release; otherwise the run is only "Released".
+      "Expired" means that the holder stopped renewing its lease. Refused tries are requests that failed while the run had the lock.`,
+    command: 'evermind lock history KEY --check 25h',
+    operation: 'reads/getHistory',
+  },
+  {
+    id: 'holds',
+    title: 'Holds',
+    text: `A hold blocks a lock until a date, or until a person ends it: a deploy freeze, or a broken device in a pool.
+      Refused clients see the owner and the reason. Placing or ending a hold needs the admin token or the permission "hold".`,
+    command: 'evermind lock hold KEY --reason TEXT',
+    operation: 'locks/acquireLock',
+  },
+  {
+    id: 'pools',
+    title: 'Pools',
+    text: `A request for a pool names several locks, and gets any free member. It waits in the queue of every member,
+      and leaves all queues at its grant. To take a member out of use, place a hold on it.`,
+    command: 'evermind lock run --any-of staging/{a,b,c} -- COMMAND',
+    operation: 'locks/acquireLock',
+  },
+  {
+    id: 'leases',
+    title: 'Leases and fencing tokens',
+    text: `A holder loses the lock unless it renews its lease. Each grant has a higher fencing token than the last, so a resource can refuse
+      a former holder. Tables show the last digits: point at a token to read it, or click it and copy.`,
+    command: 'evermind lock run --help',
+    operation: 'locks/extendLock',
+  },
+  {
+    id: 'advice',
+    title: 'Advice',
+    text: `Nodes compare the lease and the maximum wait of busy locks with their recent use.
+      Advice names a better setting and the reason. Change the setting in the client.`,
+    command: 'evermind optimize KEY',
+    operation: 'reads/getLockStatistics',
+  },
+  {
+    id: 'health',
+    title: 'Cluster health',
+    text: `A cluster grants locks while a majority of its voters is up. "Degraded" means that a member is down, lags or is changing its role.
+      "Unknown" means that the console has no current report from the leader.`,
+    command: 'evermind doctor',
+    operation: 'reads/getCluster',
+  },
+];
+
+/** @param {ViewProps} props */
+export function Help({ params }) {
+  const topic = params.get('topic');
+  useEffect(() => void document.getElementById(`topic-${topic}`)?.scrollIntoView(), [topic]);
+  const subtitle = html`This node also serves the <a href="../docs/">API reference</a>. Every command has <code>--help</code>.`;
+  return html`<${Page} title="Help" subtitle=${subtitle}>
+    <div class="states"><${Card} title="States of a lock"><${Facts} items=${STATES} /><//></div>
+    <div class="columns level">
+      ${TOPICS.map(({ id, title, text, command, operation }) => html`<div id="topic-${id}" class="topic" aria-current=${id === topic}>
+        <${Card} title=${title} actions=${html`<a href="../docs/#/${operation}">HTTP API<span class="hidden">: ${title}</span></a>`}>
+          <p>${text}</p>
+          <pre>${command}</pre>
+        <//>
+      </div>`)}
+    </div>
+  <//>`;
+}
