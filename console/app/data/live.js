@@ -13,8 +13,6 @@ const RENDER_MS = 250;
 const POLL_MS = 2000;
 /** The pages of history from which the charts start. */
 const HISTORY_PAGES_MAX = 3;
-/** The time for which the leader's report is preferred. Only the leader reports on the members. */
-const LEADER_REPORT_MS = 15_000;
 
 class Live {
   /** @type {Visitor} */
@@ -55,13 +53,10 @@ class Live {
     void this.#repeat(signal, POLL_MS, async () => {
       if (!document.hidden) this.deadlocks = await get(this.path('deadlocks'), signal);
     });
-    let reportedAt = 0;
     void this.#repeat(signal, POLL_MS, async () => {
       /** @type {Schemas['ClusterStatus']} */
       const cluster = await get(`${this.root}/cluster`, signal);
       const old = this.cluster;
-      if (cluster.role === 'leader') reportedAt = Date.now();
-      else if (old?.role === 'leader' && old.id === cluster.leader && Date.now() - reportedAt < LEADER_REPORT_MS) return;
       this.cluster = cluster;
       // Cluster time can step back at a failover.
       if (old && (old.term !== cluster.term || old.leader !== cluster.leader)) await this.#history({ limit: 1 }, signal);

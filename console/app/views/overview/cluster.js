@@ -17,13 +17,18 @@ const SILENCE_MS = 3000;
 /** @param {Member} member */
 const nameOf = ({ name, id }) => name || `node-${id}`;
 
+/** @param {Member} member @param {number | null} [leader] */
+const isDown = ({ id, silenceMs }, leader) => id !== leader && (silenceMs ?? 0) >= SILENCE_MS;
+
 /** @param {Cluster} cluster @returns {[Tone, string, string]} */
 function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled, members }) {
   if (leader === null) return ['danger', 'No leader', 'Locks cannot be granted'];
   if (diskStalled) return ['danger', 'Disk stalled', `On node ${id}`];
   if (holdOffMs > 0) return ['warn', 'Holding off', `No grants for ${duration(holdOffMs)}`];
-  if (healthy === null) return ['ok', 'Available', `Node ${leader} is the leader`];
+  if (healthy === null) return ['warn', 'Unknown', 'No report from the leader'];
   const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
+  const down = members.filter((member) => isDown(member, leader)).length;
+  if (down > 0) return ['warn', 'Degraded', `${plural(down, 'node')} down. ${spare}`];
   return [healthy ? 'ok' : 'warn', healthy ? 'Healthy' : 'Degraded', members.length === 1 ? 'A single node' : spare];
 }
 
@@ -35,9 +40,10 @@ export function Health({ cluster, isReachable }) {
 }
 
 /** @param {Member} member @param {Cluster} cluster */
-function role({ id, voter, wanted, silenceMs }, { leader }) {
+function role(member, { leader }) {
+  const { id, voter, wanted } = member;
   if (id === leader) return html`<${Badge} tone="ok">Leader<//>`;
-  if ((silenceMs ?? 0) >= SILENCE_MS) return html`<${Badge} tone="danger">Down<//>`;
+  if (isDown(member, leader)) return html`<${Badge} tone="danger">Down<//>`;
   if (wanted === 'leaving') return html`<${Badge} tone="warn">Leaving<//>`;
   if (!voter && wanted === 'voter') return html`<${Badge} tone="warn">Joining<//>`;
   return html`<${Badge}>${voter ? 'Follower' : 'Learner'}<//>`;
@@ -63,15 +69,15 @@ export function Members({ cluster, isOperator }) {
   if (isOperator) {
     const button = (/** @type {Member} */ member) =>
       html`<button class="small" onClick=${() => setDialog(member)}>Make leader<span class="hidden">: ${nameOf(member)}</span></button>`;
-    columns.push({ name: 'Actions', actions: true, cell: (member) => member.voter && member.id !== cluster?.leader && button(member) });
+    const canLead = (/** @type {Member} */ member) => member.voter && member.id !== cluster?.leader && !isDown(member);
+    columns.push({ name: 'Actions', actions: true, cell: (member) => canLead(member) && button(member) });
   }
   const note = cluster && [
     `Term ${cluster.term}`,
     `cluster version ${cluster.level}`,
-    cluster.role !== 'leader' && `reported by node ${cluster.id}; only the leader reports lag and contact`,
     cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
   ].filter(Boolean).join(' · ');
-  return html`<${Card} title="Members" note=${note} flush>
+  return html`<${Card} title="Members" help="health" note=${note} flush>
     <${Table} label="Members" columns=${columns} rows=${cluster?.members} rowKey=${(/** @type {Member} */ member) => member.id} />
     ${dialog && html`<${FormDialog} title="Transfer the leadership" submit="Make leader" onSubmit=${() => lead(dialog)} onClose=${close}>
       <p><strong>${nameOf(dialog)}</strong> becomes the leader. Requests pause briefly, and no lock is lost.</p>
