@@ -1,3 +1,5 @@
+import { isCandidate } from './locks.js';
+
 /** @import { Schemas } from './types.js' */
 
 export const ACTIVITY_MS = 15 * 60_000;
@@ -12,6 +14,8 @@ export class Activity {
   seconds = new Map();
   /** @type {{ key: string, at: number, ms: number, isGranted: boolean }[]} */
   waits = [];
+  /** The ticket of the last event of each type. A request for several locks has an event for each lock. */
+  #tickets = new Map();
 
   /** @param {'granted' | 'queued' | 'abandoned'} what @param {number} at */
   count(what, at) {
@@ -22,9 +26,9 @@ export class Activity {
   }
 
   /** @param {Schemas['HistoryRecord']} record @param {number} offset Added to a cluster time. */
-  addRecord({ key, queuedMs, grantedMs, endedMs }, offset) {
+  addRecord({ key, queuedMs, grantedMs, endedMs, metadata }, offset) {
     if (grantedMs !== undefined) this.count('granted', grantedMs + offset);
-    if (queuedMs === undefined) return;
+    if (queuedMs === undefined || isCandidate({ metadata })) return;
     this.count('queued', queuedMs + offset);
     const end = grantedMs ?? endedMs;
     if (end === undefined) return;
@@ -33,9 +37,12 @@ export class Activity {
   }
 
   /** @param {Schemas['LockEvent']} event @param {number} at @param {number} [queuedAt] */
-  addEvent({ type, key = '' }, at, queuedAt) {
+  addEvent({ type, key = '', ticket, reason, metadata }, at, queuedAt) {
     if (type !== 'granted' && type !== 'queued' && type !== 'wait_ended') return;
-    this.count(type === 'wait_ended' ? 'abandoned' : type, at);
+    if (type === 'granted') this.count(type, at);
+    if (reason === 'other_member' || isCandidate({ metadata })) return;
+    if (type !== 'granted' && this.#tickets.get(type) !== ticket) this.count(type === 'queued' ? type : 'abandoned', at);
+    this.#tickets.set(type, ticket);
     if (type === 'queued' || queuedAt === undefined) return;
     this.waits.push({ key, at, ms: Math.max(0, at - queuedAt), isGranted: type === 'granted' });
   }

@@ -73,9 +73,12 @@ class Live {
 
   /** Returns the API path of a collection of the tenant, such as `locks`. @param {string} name */
   path = (name) => {
-    if (!this.visitor.operator) return `/v1/${name}`;
+    if (!this.visitor.operator) return `/v1/${name === 'stats' ? 'stats/keys' : name}`;
     return `/admin/${name}${name === 'deadlocks' ? '?identity=' : '/'}${encodeURIComponent(this.identity)}`;
   };
+
+  /** @param {string} permission */
+  may = (permission) => this.visitor.permissions?.includes(permission) ?? true;
 
   /** Converts a cluster time to the browser's clock. @param {number} [clusterMs] */
   wallTime = (clusterMs) => Math.min(Date.now(), (clusterMs ?? Infinity) + this.#offset);

@@ -2,7 +2,7 @@
 
 import { get, query } from './api.js';
 
-/** @import { LiveLock, Schemas } from './types.js' */
+/** @import { LiveLock, LockState, Schemas } from './types.js' */
 
 /** The most locks that the browser tracks. */
 export const LOCKS_MAX = 50_000;
@@ -18,6 +18,31 @@ export const holding = (lock) => lock.holders.size + lock.moreHolders;
 /** @param {LiveLock} lock */
 export const waiting = (lock) => lock.waiters.size + lock.moreWaiters;
 
+/** Returns the oldest holder. @param {LiveLock} lock */
+export const firstHolder = (lock) => lock.holders.values().next().value;
+
+/** Clients mark the candidates of an election, which wait for as long as the leader is healthy. @param {{ metadata?: object }} request */
+export const isCandidate = ({ metadata = {} }) => 'election' in metadata && metadata.election === true;
+
+/** @param {LiveLock} lock */
+export const isElection = (lock) => Boolean(firstHolder(lock)?.isCandidate) && [...lock.waiters.values()].every((one) => one.isCandidate);
+
+/** @param {LiveLock} lock */
+export const isContended = (lock) => waiting(lock) > 0 && !isElection(lock);
+
+/** @param {LiveLock} lock @returns {LockState} */
+export const stateOf = (lock) => ({
+  holders: holding(lock),
+  waiters: waiting(lock),
+  isHold: firstHolder(lock)?.hold,
+  isReleased: holding(lock) === 1 && firstHolder(lock)?.released,
+  isElection: isElection(lock),
+});
+
+/** Keeps the fields that the lists need. @param {Partial<Schemas['LockView']>} request @param {number} [since] */
+const party = ({ owner, permits, anyOf, hold, released, metadata }, since) =>
+  ({ owner, permits, anyOf, hold, released, since, isCandidate: isCandidate({ metadata }) });
+
 /** @param {(name: string) => string} path @param {string | undefined} prefix @param {AbortSignal} signal */
 export async function listLocks(path, prefix, signal) {
   /** @type {Map<string, LiveLock>} */
@@ -30,8 +55,8 @@ export async function listLocks(path, prefix, signal) {
     for (const view of page.locks) {
       const lock = { ...freeLock(view.key), mode: view.mode, limit: view.limit, moreWaiters: view.waiting };
       const holders = view.delay === undefined ? (view.holders ?? [view]) : [];
-      for (const { fencingToken, owner, permits, heldFor } of holders) {
-        lock.holders.set(fencingToken, { owner, permits, since: heldFor === undefined ? undefined : now - heldFor });
+      for (const holder of holders) {
+        lock.holders.set(holder.fencingToken, party(holder, holder.heldFor === undefined ? undefined : now - holder.heldFor));
       }
       lock.moreHolders = Math.max(0, (view.holderCount ?? 0) - holders.length);
       if (holding(lock) + waiting(lock) > 0) locks.set(view.key, lock);
@@ -42,7 +67,7 @@ export async function listLocks(path, prefix, signal) {
   for (const lock of queues.slice(0, QUEUES_MAX)) {
     /** @type {Schemas['WaitersPage']} */
     const { waiters, cursor } = await get(path('waiters') + query({ key: lock.key, limit: 1000 }), signal);
-    for (const { ticket, owner, waited } of waiters) lock.waiters.set(ticket, { owner, since: Date.now() - waited });
+    for (const waiter of waiters) lock.waiters.set(waiter.ticket, party(waiter, Date.now() - waiter.waited));
     lock.moreWaiters = cursor ? Math.max(0, lock.moreWaiters - waiters.length) : 0;
   }
   return { locks, isPartial: Boolean(page.cursor) };
@@ -53,17 +78,18 @@ export async function listLocks(path, prefix, signal) {
  * tokens and tickets make that harmless. Returns false if the table is full.
  * @param {Map<string, LiveLock>} locks @param {Schemas['LockEvent']} event @param {number} at
  */
-export function applyEvent(locks, { type, key, owner, permits, mode, limit, fencingToken = 0, ticket }, at) {
+export function applyEvent(locks, event, at) {
+  const { type, key, mode, limit, fencingToken = 0, ticket } = event;
   if (key === undefined) return true;
   if (!locks.has(key) && locks.size >= LOCKS_MAX) return false;
   const lock = locks.get(key) ?? freeLock(key);
   if (type === 'queued') {
-    lock.waiters.set(ticket ?? 0, { owner, since: at });
+    lock.waiters.set(ticket ?? 0, party(event, at));
   } else if (ticket !== undefined && !lock.waiters.delete(ticket)) {
     lock.moreWaiters = Math.max(0, lock.moreWaiters - 1);
   }
   if (type === 'granted') {
-    Object.assign(lock, { mode, limit }).holders.set(fencingToken, { owner, permits, since: at });
+    Object.assign(lock, { mode, limit }).holders.set(fencingToken, party(event, at));
   } else if (type === 'released' || type === 'expired' || type === 'force_released') {
     if (!lock.holders.delete(fencingToken)) lock.moreHolders = Math.max(0, lock.moreHolders - 1);
   } else if (type === 'downgraded') {

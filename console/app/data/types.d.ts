@@ -31,6 +31,23 @@ export interface Party {
   owner?: string;
   since?: number;
   permits?: number;
+  /** The members of the request's pool. */
+  anyOf?: string[];
+  hold?: boolean;
+  /** True after a release with a delay. */
+  released?: boolean;
+  /** True for a candidate of an election. */
+  isCandidate?: boolean;
+}
+
+/** The facts that decide the status of a lock. */
+export interface LockState {
+  holders: number;
+  waiters: number;
+  isHold?: boolean;
+  isReleased?: boolean;
+  isElection?: boolean;
+  isDeadlocked?: boolean;
 }
 
 /** A lock in the live store. */

@@ -4,11 +4,14 @@ import { count } from './format.js';
 import { html } from './html.js';
 import { Alert, Badge, LockLink, Owner } from './parts.js';
 
-/** @import { Child, Schemas } from '../data/types.js' */
+/** @import { Child, LockState, Schemas } from '../data/types.js' */
 
-/** @param {{ holders: number, waiters: number, isDeadlocked?: boolean }} props */
-export function Status({ holders, waiters, isDeadlocked }) {
+/** @param {LockState} props */
+export function Status({ holders, waiters, isHold, isReleased, isElection, isDeadlocked }) {
   if (isDeadlocked && waiters > 0) return html`<${Badge} tone="danger">Deadlocked<//>`;
+  if (isHold) return html`<${Badge} tone="warn" icon="hold">On hold<//>`;
+  if (isReleased) return html`<${Badge} icon="warn">Cooling down<//>`;
+  if (isElection) return html`<${Badge} tone="ok">Elected<//>`;
   if (waiters > 0) return html`<${Badge} tone="warn">Contended<//>`;
   return holders > 0 ? html`<${Badge} tone="info">Held<//>` : html`<${Badge}>Free<//>`;
 }

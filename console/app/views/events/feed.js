@@ -116,7 +116,9 @@ export function useFeed(identity, matches) {
         after: history.eventCursor,
         signal: end.signal,
         onEvents: (events) => {
-          const own = events.filter((event) => event.identity === identity);
+          // The grant of a pool's member implies the end of its other waits.
+          for (const { reason, ticket, key } of events) if (reason === 'other_member') queued.delete(`${ticket} ${key}`);
+          const own = events.filter((event) => event.identity === identity && event.reason !== 'other_member');
           if (own.length > 0) add(own.map((event) => ({ ...event, at: live.wallTime(event.clusterMs ?? 0) })));
         },
       });

@@ -1,14 +1,14 @@
 // The list of locks.
 
 import { deadlockedKeys, useLive } from '../../data/live.js';
-import { LOCKS_MAX, holding, waiting } from '../../data/locks.js';
+import { LOCKS_MAX, firstHolder, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
 import { href, setParams } from '../../shell/routes.js';
 import { count, duration } from '../../ui/format.js';
 import { html, useMemo, useState } from '../../ui/html.js';
 import { QueueLength, Status, kindOf } from '../../ui/lock.js';
 import { Alert, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
 import { Pager, Table } from '../../ui/table.js';
-import { PAGE_SIZE, Rows, firstHolder, search } from './rows.js';
+import { PAGE_SIZE, Rows, search } from './rows.js';
 
 /** @import { LiveLock, ViewProps } from '../../data/types.js' */
 
@@ -21,6 +21,8 @@ function holder(lock) {
 /** @param {LiveLock} lock */
 function kind(lock) {
   if (holding(lock) === 0) return '–';
+  const pool = firstHolder(lock)?.anyOf;
+  if (pool) return `Pool of ${pool.length}`;
   if (lock.limit === undefined || lock.moreHolders > 0) return kindOf(lock);
   const permits = [...lock.holders.values()].reduce((sum, { permits = 1 }) => sum + permits, 0);
   return `${count(permits)} of ${count(lock.limit)} permits`;
@@ -30,6 +32,12 @@ function kind(lock) {
 function heldFor(lock) {
   const since = firstHolder(lock)?.since;
   return since === undefined ? html`<span class="muted">–</span>` : duration(Date.now() - since);
+}
+
+/** @param {LiveLock} lock */
+function queue(lock) {
+  if (waiting(lock) > 0 && isElection(lock)) return html`<span class="muted">${count(waiting(lock))} standby</span>`;
+  return html`<${QueueLength} length=${waiting(lock)} />`;
 }
 
 /** @param {ViewProps} props */
@@ -42,11 +50,12 @@ export function Locks({ params }) {
 
   const deadlocked = deadlockedKeys();
   const found = search(locks.values(), text);
-  const contended = found.filter(waiting);
+  const contended = found.filter(isContended);
   const filters = [
     { id: '', name: 'All', locks: found },
     { id: 'contended', name: 'Contended', locks: contended },
-    { id: 'deadlocked', name: 'Deadlocked', locks: contended.filter(({ key }) => deadlocked.has(key)) },
+    { id: 'hold', name: 'On hold', locks: found.filter((lock) => firstHolder(lock)?.hold) },
+    { id: 'deadlocked', name: 'Deadlocked', locks: found.filter((lock) => deadlocked.has(lock.key) && waiting(lock)) },
   ];
   const matches = filters.find(({ id }) => id === status)?.locks ?? found;
   const rows = useMemo(() => new Rows(matches, sort, page), [locks, text, status, sort, page, round]);
@@ -57,12 +66,12 @@ export function Locks({ params }) {
     {
       name: 'Status',
       width: 'm',
-      cell: (lock) => html`<${Status} holders=${holding(lock)} waiters=${waiting(lock)} isDeadlocked=${deadlocked.has(lock.key)} />`,
+      cell: (lock) => html`<${Status} ...${stateOf(lock)} isDeadlocked=${deadlocked.has(lock.key)} />`,
     },
     { name: 'Holder', sort: 'owner', width: 'l', cell: holder },
     { name: 'Mode', width: 'm', cell: (lock) => html`<span class="muted">${kind(lock)}</span>` },
     { name: 'Held for', sort: 'held', numeric: true, width: 's', cell: heldFor },
-    { name: 'Waiting', sort: 'waiting', numeric: true, width: 's', cell: (lock) => html`<${QueueLength} length=${waiting(lock)} />` },
+    { name: 'Waiting', sort: 'waiting', numeric: true, width: 's', cell: queue },
   ];
   const open = text.trim() && html`<a href=${href('lock', { key: text.trim() })}>Open the lock <bdi class="mono">${text.trim()}</bdi></a>`;
   const empty = text || status

@@ -1,6 +1,6 @@
 // Selects the rows of the list, and keeps them in place while locks come and go.
 
-import { freeLock, holding, waiting } from '../../data/locks.js';
+import { firstHolder, freeLock, holding, isElection, waiting } from '../../data/locks.js';
 
 /** @import { LiveLock } from '../../data/types.js' */
 
@@ -10,14 +10,11 @@ const AGE_MS = 1000;
 /** The row of a free lock is given to another lock after this time. */
 const LINGER_MS = 5000;
 
-/** Returns the oldest holder. @param {LiveLock} lock */
-export const firstHolder = (lock) => lock.holders.values().next().value;
-
 /** @type {Record<string, (lock: LiveLock) => string | number>} */
 const VALUES = {
   owner: (lock) => firstHolder(lock)?.owner ?? '',
   held: (lock) => -(firstHolder(lock)?.since ?? Infinity),
-  waiting,
+  waiting: (lock) => (isElection(lock) ? 0 : waiting(lock)),
 };
 
 /** @param {LiveLock[]} locks @param {string} sort */

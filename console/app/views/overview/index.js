@@ -1,7 +1,7 @@
 // The overview: health, deadlocks, activity and contention.
 
 import { deadlockedKeys, useLive } from '../../data/live.js';
-import { holding, waiting } from '../../data/locks.js';
+import { firstHolder, freeLock, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
 import { href } from '../../shell/routes.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
@@ -35,20 +35,17 @@ function mostContended(activity, current) {
 /** @param {{ rows?: Contention[], locks: Map<string, LiveLock> }} props */
 function Contended({ rows, locks }) {
   const deadlocked = deadlockedKeys();
-  const now = (/** @type {string} */ key, /** @type {typeof waiting} */ read) => {
-    const lock = locks.get(key);
-    return lock ? read(lock) : 0;
-  };
+  const lockOf = (/** @type {string} */ key) => locks.get(key) ?? freeLock(key);
   /** @type {import('../../ui/table.js').Column<Contention>[]} */
   const columns = [
     { name: 'Lock', cell: ({ key }) => html`<${LockLink} name=${key} />` },
-    { name: 'Status', width: 'm', cell: ({ key }) => html`<${Status} holders=${now(key, holding)} waiters=${now(key, waiting)} isDeadlocked=${deadlocked.has(key)} />` },
+    { name: 'Status', width: 'm', cell: ({ key }) => html`<${Status} ...${stateOf(lockOf(key))} isDeadlocked=${deadlocked.has(key)} />` },
     { name: 'Total wait', width: 'l', cell: ({ totalMs }) => html`<span class="share">
       <span>${duration(totalMs)}</span><span><i style=${{ width: `${(100 * totalMs) / (rows?.[0].totalMs || 1)}%` }} /></span>
     </span>` },
     { name: 'Waits', numeric: true, width: 's', cell: ({ waits }) => count(waits) },
     { name: 'Longest', numeric: true, width: 's', cell: ({ longestMs }) => duration(longestMs) },
-    { name: 'Waiting', numeric: true, width: 's', cell: ({ key }) => html`<${QueueLength} length=${now(key, waiting)} />` },
+    { name: 'Waiting', numeric: true, width: 's', cell: ({ key }) => html`<${QueueLength} length=${waiting(lockOf(key))} />` },
   ];
   return html`<div class="lock-list"><${Card} title="Most contended locks" note="up to the last 15 min" flush>
     <${Table} steady label="Most contended locks" columns=${columns} rows=${rows} rowKey=${(/** @type {Contention} */ row) => row.key}
@@ -61,10 +58,15 @@ export function Overview({ visitor }) {
   const { locks, activity, deadlocks, cluster, isLoaded, isPartial, status } = useLive();
   const now = Date.now();
   const all = [...locks.values()];
-  const queues = all.filter(waiting);
-  const waits = queues.flatMap(({ key, waiters }) => [...waiters.values()].map(({ since = now }) => ({ key, ms: now - since })));
+  const queues = all.filter(isContended);
+  const waits = queues.flatMap(({ key, waiters }) => [...waiters].map(([ticket, { since = now }]) => ({ key, ticket, ms: now - since })));
   const longest = waits.reduce((a, b) => (b.ms > a.ms ? b : a), waits[0]);
   const sum = (/** @type {typeof waiting} */ read) => all.reduce((total, lock) => total + read(lock), 0);
+  // A request for a pool or for several locks stands in several queues.
+  const requests = new Set(waits.map(({ ticket }) => ticket)).size + sum((lock) => (isElection(lock) ? 0 : lock.moreWaiters));
+  const standbys = sum((lock) => (isElection(lock) ? waiting(lock) : 0));
+  const holds = all.filter((lock) => firstHolder(lock)?.hold).length;
+  const onHold = holds > 0 && html` · <a href=${href('locks', { status: 'hold' })}>${count(holds)} on hold</a>`;
   const known = (/** @type {number} */ n) => (isLoaded ? `${count(n)}${isPartial ? '+' : ''}` : '–');
   const more = (deadlocks?.count ?? 0) - DEADLOCKS_MAX;
   return html`<${Page} title="Overview">
@@ -72,8 +74,8 @@ export function Overview({ visitor }) {
     ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
     <div class="stats">
       <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting'} />
-      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${plural(sum(holding), 'holder')} />
-      <${Stat} label="Waiting requests" value=${known(sum(waiting))} note="on ${plural(queues.length, 'lock')}" />
+      <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${[plural(sum(holding), 'holder'), onHold]} />
+      <${Stat} label="Waiting requests" value=${known(requests)} note="on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}" />
       <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : 'No request waits'} />
     </div>
     ${isLoaded ? html`<${Charts} activity=${activity} />` : html`<${Card}><${Loading} /><//>`}
