@@ -59,6 +59,7 @@ pub static CONSOLE: Site = Site {
         embed!("app/ui/lock.js", SCRIPT),
         embed!("app/ui/parts.js", SCRIPT),
         embed!("app/ui/table.js", SCRIPT),
+        embed!("app/views/advice.js", SCRIPT),
         embed!("app/views/audit.js", SCRIPT),
         embed!("app/views/events.js", SCRIPT),
         embed!("app/views/events/feed.js", SCRIPT),

@@ -1,13 +1,13 @@
 import { count } from './format.js';
-import { html } from './html.js';
-import { Loading } from './parts.js';
+import { html, useState } from './html.js';
+import { Card, Empty, Loading } from './parts.js';
 
 /** @import { Child } from '../data/types.js' */
 
 /**
  * @template T
  * @typedef {{ name: string, cell: (row: T) => Child, sort?: string, numeric?: boolean,
- *   width?: 's' | 'm' | 'l', actions?: boolean }} Column
+ *   width?: 's' | 'm' | 'l', wide?: boolean, actions?: boolean }} Column
  */
 
 /**
@@ -20,7 +20,7 @@ import { Loading } from './parts.js';
 export function Table({ label, columns, rows, rowKey, empty, steady, sort, onSort }) {
   if (!rows) return html`<${Loading} />`;
   if (rows.length === 0 && empty) return empty;
-  const kind = (/** @type {Column<T>} */ column) => (column.actions ? 'row-actions' : column.numeric ? 'numeric' : '');
+  const kind = (/** @type {Column<T>} */ column) => (column.actions ? 'row-actions' : column.numeric ? 'numeric' : column.wide ? 'wide' : '');
   const head = (/** @type {Column<T>} */ column) => {
     const order = !column.sort ? undefined : sort === column.sort ? 'ascending' : sort === `-${column.sort}` ? 'descending' : undefined;
     const isNextDescending = order ? order === 'ascending' : column.numeric;
@@ -53,4 +53,21 @@ export function Pager({ page, size, total, onPage }) {
     <span class="muted">${count(Math.min(end, page * size + 1))}–${count(end)} of ${count(total)}</span>
     ${button('Previous', page - 1, page === 0)}${button('Next', page + 1, end >= total)}
   </div>`;
+}
+
+const CARD_ROWS = 10;
+
+/**
+ * A card with a table and a pager.
+ * @template T
+ * @param {{ label: string, help?: string, note?: Child, columns: Column<T>[], rows?: T[], rowKey: (row: T) => unknown, empty: string }} props
+ */
+export function Paged({ label, help, note, rows, empty, ...rest }) {
+  const [wanted, setPage] = useState(0);
+  const total = rows?.length ?? 0;
+  const page = Math.max(0, Math.min(wanted, Math.ceil(total / CARD_ROWS) - 1));
+  return html`<${Card} title=${label} help=${help} note=${note} flush>
+    <${Table} label=${label} rows=${rows?.slice(page * CARD_ROWS, (page + 1) * CARD_ROWS)} empty=${html`<${Empty} title=${empty} />`} ...${rest} />
+    <${Pager} page=${page} size=${CARD_ROWS} total=${total} onPage=${setPage} />
+  <//>`;
 }

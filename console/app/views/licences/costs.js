@@ -9,9 +9,9 @@ import { count, duration } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
 import { Card, Empty, Failed, LockLink } from '../../ui/parts.js';
 import { Table } from '../../ui/table.js';
+import { Advice, useStatistics } from '../advice.js';
 
 /** @typedef {Schemas['KeyStatistics']} Lock */
-/** @typedef {Schemas['LockAdvice'] & { lock: Lock }} Advice */
 /** @typedef {Schemas['SettingsCost']} Cost */
 
 const BUSIEST = 20;
@@ -31,20 +31,6 @@ const COST = [
   { name: 'Would charge', numeric: true, cell: ({ advised }) => count(advised.attempts) },
 ];
 
-/** @param {Advice} advice */
-function change({ lock, setting, value }) {
-  if (value === null) return 'Use several keys';
-  const [name, current] = setting === 'lease' ? ['Lease', lock.lease] : ['Maximum wait', lock.window];
-  return `${name} of ${count(value)} ms instead of ${count(current)} ms`;
-}
-
-/** @type {Column<Advice>[]} */
-const ADVICE = [
-  { name: 'Lock', width: 'l', cell: ({ lock }) => html`<${LockLink} name=${lock.key} />` },
-  { name: 'Advice', cell: (advice) => html`${change(advice)}<span class="below">${advice.why}</span>` },
-  { name: 'Confidence', width: 'm', cell: ({ confidence }) => confidence },
-];
-
 /** @type {Column<Lock>[]} */
 const USE = [
   { name: 'Lock', cell: ({ key }) => html`<${LockLink} name=${key} />` },
@@ -58,26 +44,17 @@ const USE = [
 export function Costs() {
   const { prefix } = live.visitor;
   const costs = useRead(`/v1/optimize${query({ goal: 'cost', prefix })}`, REFRESH_MS);
-  const statistics = useRead(`/v1/stats/keys${query({ limit: 1000, prefix })}`, REFRESH_MS);
+  const statistics = useStatistics();
   const error = costs.error ?? statistics.error;
   // The API key lacks the permission to read.
   if (error?.status === 403) return null;
-  /** @type {Lock[] | undefined} */
   const locks = statistics.data?.keys;
   return html`
     <${Failed} error=${error} />
     <${Card} title="Cost of waits" note="at the node that answered" flush>
       <${Table} label="Cost of waits" columns=${COST} rows=${costs.data?.settings} rowKey=${retries} empty=${html`<${Empty} title="No recent waits at this node" />`} />
     <//>
-    <${Card} title="Advice" flush>
-      <${Table}
-        label="Advice"
-        columns=${ADVICE}
-        rows=${locks?.flatMap((lock) => lock.advice.map((advice) => ({ ...advice, lock })))}
-        rowKey=${(/** @type {Advice} */ { setting, lock }) => `${setting} ${lock.key}`}
-        empty=${html`<${Empty} title="No advice">Advice needs 200 acquires of a lock within 15 minutes.<//>`}
-      />
-    <//>
+    <${Advice} locks=${locks} empty="No advice for the recently used locks" />
     <${Card} title="Busiest locks" flush>
       <${Table} label="Busiest locks" columns=${USE} rows=${locks?.slice(0, BUSIEST)} rowKey=${(/** @type {Lock} */ lock) => lock.key} empty=${html`<${Empty} title="No lock was used in the last 15 minutes" />`} />
     <//>

@@ -9,11 +9,12 @@ import { count, duration, plural } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
 import { Deadlock, Status, kindOf } from '../../ui/lock.js';
 import { Alert, Failed, Owner, Page, Stat } from '../../ui/parts.js';
+import { Advice, useStatistics } from '../advice.js';
 import { Evict, ForceRelease, SetLimit } from './actions.js';
 import { merge, useRequests } from './requests.js';
 import { History, Holders, Queue } from './tables.js';
 import { Timeline } from './timeline.js';
-import { Advice, Why } from './why.js';
+import { Why } from './why.js';
 
 /** @import { Schemas, ViewProps } from '../../data/types.js' */
 /** @import { Request } from './requests.js' */
@@ -48,6 +49,7 @@ export function Lock({ visitor, params }) {
   const name = params.get('key') ?? '';
   const { lock, holders, readAt, queue, blockers, error, reload } = useLock(name);
   const history = useRequests(name, reload);
+  const statistics = useStatistics(name);
   const [dialog, setDialog] = useState(/** @type {Dialog} */ ({}));
   const close = () => {
     setDialog({});
@@ -114,7 +116,7 @@ export function Lock({ visitor, params }) {
     <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
     ${!canForce && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
-    ${!visitor.operator && html`<${Advice} name=${name} />`}
+    <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
       isCurrent=${allHolders?.some(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}

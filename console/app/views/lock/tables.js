@@ -1,28 +1,15 @@
 // The holders, the queue and the history of one lock.
 
 import { count, date, duration, plural } from '../../ui/format.js';
-import { html, useState } from '../../ui/html.js';
-import { Badge, Card, Empty, LockLink, Owner } from '../../ui/parts.js';
-import { Pager, Table } from '../../ui/table.js';
+import { html } from '../../ui/html.js';
+import { Badge, LockLink, Owner } from '../../ui/parts.js';
+import { Paged } from '../../ui/table.js';
 import { outcome, startOf } from './requests.js';
 
-/** @import { Child, Schemas } from '../../data/types.js' */
+/** @import { Schemas } from '../../data/types.js' */
 /** @import { Column } from '../../ui/table.js' */
 /** @import { Request } from './requests.js' */
 /** @typedef {Partial<Schemas['SharedHolder']> & { fencingToken: number, keys?: string[] }} Holder */
-
-const PAGE_SIZE = 10;
-
-/** @template T @param {{ label: string, note?: Child, columns: Column<T>[], rows?: T[], rowKey: (row: T) => unknown, empty: string }} props */
-function Paged({ label, note, rows, empty, ...rest }) {
-  const [wanted, setPage] = useState(0);
-  const total = rows?.length ?? 0;
-  const page = Math.max(0, Math.min(wanted, Math.ceil(total / PAGE_SIZE) - 1));
-  return html`<${Card} title=${label} note=${note} flush>
-    <${Table} label=${label} rows=${rows?.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)} empty=${html`<${Empty} title=${empty} />`} ...${rest} />
-    <${Pager} page=${page} size=${PAGE_SIZE} total=${total} onPage=${setPage} />
-  <//>`;
-}
 
 /** @param {{ owner?: string, metadata?: object, keys?: string[] }} client */
 const client = ({ owner, metadata = {}, keys }) => html`

@@ -1,11 +1,9 @@
-// Explains why requests for a lock wait, and how its clients could do better.
+// Explains why requests for a lock wait.
 
-import { query } from '../../data/api.js';
-import { useRead } from '../../data/read.js';
 import { duration } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
 import { Party } from '../../ui/lock.js';
-import { Alert, Card, LockLink } from '../../ui/parts.js';
+import { Card, LockLink } from '../../ui/parts.js';
 
 /** @import { Schemas } from '../../data/types.js' */
 
@@ -32,20 +30,5 @@ export function Why({ blockers: { chain, truncated, complete, deadlock } }) {
         : complete ? 'No deadlock was found.' : 'The search for a deadlock reached its bound, and found none.'}
     </p>`}
     ${truncated && html`<p class="muted">The chain is longer than shown.</p>`}
-  <//>`;
-}
-
-/** @param {{ name: string }} props */
-export function Advice({ name }) {
-  /** @type {{ data?: Schemas['LockStatistics'] }} */
-  const { data } = useRead(`/v1/stats/keys${query({ prefix: name, limit: 1000 })}`, 30_000);
-  const advice = data?.keys.find(({ key }) => key === name)?.advice ?? [];
-  if (advice.length === 0) return null;
-  const title = (/** @type {Schemas['LockAdvice']} */ { setting, value }) =>
-    setting === 'key' ? 'Use finer-grained keys' : `Set the ${setting === 'window' ? 'maximum wait' : setting} to ${duration(value)}`;
-  return html`<${Card} title="Advice">
-    ${advice.map((one) => html`<${Alert} title=${title(one)}>
-      ${one.why} <span class="muted">(improves ${one.goal}, ${one.confidence} confidence)</span>
-    <//>`)}
   <//>`;
 }

@@ -8,6 +8,7 @@ import { html } from '../../ui/html.js';
 import { Deadlock, QueueLength, Status } from '../../ui/lock.js';
 import { Card, Empty, Loading, LockLink, Page, Stat } from '../../ui/parts.js';
 import { Table } from '../../ui/table.js';
+import { Advice, useStatistics } from '../advice.js';
 import { Charts } from './charts.js';
 import { Health, Members } from './cluster.js';
 
@@ -56,6 +57,7 @@ function Contended({ rows, locks }) {
 /** @param {ViewProps} props */
 export function Overview({ visitor }) {
   const { locks, activity, deadlocks, cluster, isLoaded, isPartial, status } = useLive();
+  const statistics = useStatistics();
   const now = Date.now();
   const all = [...locks.values()];
   const queues = all.filter(isContended);
@@ -80,6 +82,7 @@ export function Overview({ visitor }) {
     </div>
     ${isLoaded ? html`<${Charts} activity=${activity} />` : html`<${Card}><${Loading} /><//>`}
     <${Contended} rows=${isLoaded ? mostContended(activity, waits) : undefined} locks=${locks} />
+    <${Advice} locks=${statistics.data?.keys} />
     <${Members} cluster=${cluster} isOperator=${Boolean(visitor.operator)} />
   <//>`;
 }
