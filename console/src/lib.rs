@@ -65,6 +65,7 @@ pub static CONSOLE: Site = Site {
         embed!("app/views/events/feed.js", SCRIPT),
         embed!("app/views/help.js", SCRIPT),
         embed!("app/views/licences/costs.js", SCRIPT),
+        embed!("app/views/licences/delete-key.js", SCRIPT),
         embed!("app/views/licences/dialogs.js", SCRIPT),
         embed!("app/views/licences/index.js", SCRIPT),
         embed!("app/views/licences/licence.js", SCRIPT),

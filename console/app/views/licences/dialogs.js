@@ -14,7 +14,9 @@ const PERMISSIONS = [
   ['acquire', 'Acquire, extend and release locks'],
   ['read', 'Read locks, events and sessions'],
   ['force', 'Force releases, evict waiters and close sessions'],
+  ['hold', 'Place and end holds, and take leases above 24 h'],
 ];
+const DEFAULT_PERMISSIONS = ['acquire', 'read'];
 
 /** Returns the text of a field, or undefined if it is empty. */
 const text = (/** @type {FormData} */ form, /** @type {string} */ name) => String(form.get(name) ?? '') || undefined;
@@ -86,9 +88,12 @@ function Secret({ title, label, secret, onClose, children }) {
   `;
 }
 
-/** @param {Callbacks & { licenceKey?: string }} props `licenceKey` is asked for if it is absent. */
-export function CreateKey({ licenceKey, onChanged, onClose }) {
-  const { created, create, finish } = useCreation('/api-key', { onChanged, onClose });
+/**
+ * An operator names the `licence`. A team needs its `licenceKey`, which is asked for if it is absent.
+ * @param {Callbacks & { licence?: { id: string }, licenceKey?: string }} props
+ */
+export function CreateKey({ licence, licenceKey, onChanged, onClose }) {
+  const { created, create, finish } = useCreation(licence ? `/admin/licences/${licence.id}/keys` : '/api-key', { onChanged, onClose });
   const submit = async (/** @type {FormData} */ form) => {
     const permissions = form.getAll('permissions');
     if (permissions.length === 0) throw new Error('Select at least one permission.');
@@ -102,7 +107,7 @@ export function CreateKey({ licenceKey, onChanged, onClose }) {
   }
   return html`
     <${FormDialog} title="Create API key" submit="Create API key" onSubmit=${submit} onClose=${finish}>
-      ${!licenceKey && html`<${LicenceKey} />`}
+      ${!licence && !licenceKey && html`<${LicenceKey} />`}
       <${Field} label="Name" hint="Optional. For example, the service that uses the key."><input name="name" maxlength="128" autocomplete="off" /><//>
       <div class="fields">
         <${Field} label="Prefix" hint="Only locks that start with it. Empty: all locks."><input name="prefix" maxlength="512" autocomplete="off" /><//>
@@ -111,7 +116,7 @@ export function CreateKey({ licenceKey, onChanged, onClose }) {
       <fieldset class="choices">
         <legend>Permissions</legend>
         ${PERMISSIONS.map(
-          ([value, label]) => html`<label><input type="checkbox" name="permissions" value=${value} defaultChecked=${value !== 'force'} /> ${label}</label>`,
+          ([value, label]) => html`<label><input type="checkbox" name="permissions" value=${value} defaultChecked=${DEFAULT_PERMISSIONS.includes(value)} /> ${label}</label>`,
         )}
       </fieldset>
     <//>
@@ -128,10 +133,10 @@ export function CreateLicence({ onChanged, onClose }) {
   };
   if (created) {
     return html`<${Secret} title=${`Created licence ${created.id}`} label="New licence key" secret=${created.licenceKey} onClose=${onClose}>
-      <p>The team needs this licence key to create its API keys.</p>
+      <p>With this licence key, the team can create its own API keys.</p>
       <p><button type="button" onClick=${() => setWantsKey(true)}>Create an API key now</button></p>
     <//>
-    ${wantsKey && html`<${CreateKey} licenceKey=${created.licenceKey} onChanged=${onChanged} onClose=${() => setWantsKey(false)} />`}`;
+    ${wantsKey && html`<${CreateKey} licence=${created} onChanged=${onChanged} onClose=${() => setWantsKey(false)} />`}`;
   }
   return html`
     <${FormDialog} title="Create licence" submit="Create licence" onSubmit=${submit} onClose=${finish}>
@@ -187,23 +192,6 @@ export function RevokeLicence({ licence, onChanged, onClose }) {
         now on, and their waiting requests fail. Held locks stay held until they expire.
       <//>
       <${Field} label=${`Type ${licence.id} to confirm`}><input name="id" required pattern=${licence.id} title=${licence.id} autocomplete="off" /><//>
-    <//>
-  `;
-}
-
-/** @param {Props & { apiKey: Schemas['LicenceApiKey'] }} props */
-export function DeleteKey({ licence, apiKey, onChanged, onClose }) {
-  const submit = async () => {
-    await call('DELETE', `/admin/licences/${licence.id}/keys/${apiKey.id}`);
-    toast(`Deleted API key ${apiKey.id}`);
-    onChanged();
-  };
-  return html`
-    <${FormDialog} title="Delete API key" submit="Delete API key" danger onSubmit=${submit} onClose=${onClose}>
-      <p>
-        Every node refuses <strong><bdi>${apiKey.name ?? apiKey.id}</bdi></strong> from now on, and its waiting requests fail. Its locks stay
-        held until they expire. This cannot be undone.
-      </p>
     <//>
   `;
 }

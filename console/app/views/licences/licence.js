@@ -6,7 +6,8 @@ import { href } from '../../shell/routes.js';
 import { count } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
 import { Alert, Card, Facts, Failed, Loading, Page, Stat } from '../../ui/parts.js';
-import { CreateKey, DeleteKey, EditLicence, RevokeLicence } from './dialogs.js';
+import { DeleteKey } from './delete-key.js';
+import { CreateKey, EditLicence, RevokeLicence } from './dialogs.js';
 import { Expiry, Keys, Status, day } from './parts.js';
 
 /** @param {{ usage: Schemas['Usage'] }} props */
@@ -77,7 +78,7 @@ export function Licence({ id }) {
         <${Card} title="Details"><${Facts} items=${facts} /><//>
         <${Card} title="Attempts by period">${metered.data ? html`<${Periods} usage=${metered.data} />` : html`<${Loading} />`}<//>
       </div>
-      <${Card} title="API keys" flush actions=${licence.status === 'active' && !licence.builtIn && create}>
+      <${Card} title="API keys" flush actions=${licence.status === 'active' && create}>
         <${Keys} keys=${licence.keys} onDelete=${(/** @type {Schemas['LicenceApiKey']} */ apiKey) => setDialog({ View: DeleteKey, apiKey })} />
       <//>
       ${dialog && html`<${dialog.View} licence=${licence} apiKey=${dialog.apiKey} onChanged=${reload} onClose=${() => setDialog(undefined)} />`}

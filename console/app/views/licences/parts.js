@@ -62,6 +62,6 @@ export function Keys({ keys, onDelete }) {
       cell: (key) => html`<button class="small" aria-label=${`Delete ${key.id}`} onClick=${() => onDelete(key)}>Delete</button>`,
     });
   }
-  const empty = html`<${Empty} title="No API keys">Clients need an API key to acquire locks. Create one with the licence key.<//>`;
+  const empty = html`<${Empty} title="No API keys">Clients need an API key to acquire locks.<//>`;
   return html`<${Table} label="API keys" columns=${columns} rows=${keys} rowKey=${(/** @type {ApiKey} */ key) => key.id} empty=${empty} />`;
 }
