@@ -32,6 +32,8 @@ class Live {
   deadlocks;
   /** @type {Schemas['ClusterStatus'] | undefined} */
   cluster;
+  /** The time at which `cluster` was read. */
+  clusterAt = 0;
   /** @type {Set<() => void>} */
   views = new Set();
   /** @type {Set<(events: Schemas['LockEvent'][]) => void>} */
@@ -54,10 +56,10 @@ class Live {
       if (!document.hidden) this.deadlocks = await get(this.path('deadlocks'), signal);
     });
     void this.#repeat(signal, POLL_MS, async () => {
-      /** @type {Schemas['ClusterStatus']} */
-      const cluster = await get(`${this.root}/cluster`, signal);
       const old = this.cluster;
-      this.cluster = cluster;
+      /** @type {Schemas['ClusterStatus']} */
+      const cluster = await get(`${this.root}/cluster?probe=true`, signal);
+      Object.assign(this, { cluster, clusterAt: Date.now() });
       // Cluster time can step back at a failover.
       if (old && (old.term !== cluster.term || old.leader !== cluster.leader)) await this.#history({ limit: 1 }, signal);
     });

@@ -59,8 +59,8 @@ const TOPICS = [
   {
     id: 'health',
     title: 'Cluster health',
-    text: `A cluster grants locks while a majority of its voters is up. "Degraded" means that a member is down, lags or is changing its role.
-      "Unknown" means that the console has no current report from the leader.`,
+    text: `A cluster grants locks while a majority of its voters is up. "Degraded" means that a member is unreachable, lags or is changing its role.
+      Only the leader knows the lag, so a follower that reaches all members reports "Available".`,
     command: 'evermind doctor',
     operation: 'reads/getCluster',
   },

@@ -18,17 +18,18 @@ const SILENCE_MS = 3000;
 const nameOf = ({ name, id }) => name || `node-${id}`;
 
 /** @param {Member} member @param {number | null} [leader] */
-const isDown = ({ id, silenceMs }, leader) => id !== leader && (silenceMs ?? 0) >= SILENCE_MS;
+const isDown = ({ id, reachable, silenceMs }, leader) => reachable === false || (id !== leader && (silenceMs ?? 0) >= SILENCE_MS);
 
 /** @param {Cluster} cluster @returns {[Tone, string, string]} */
 function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled, members }) {
   if (leader === null) return ['danger', 'No leader', 'Locks cannot be granted'];
   if (diskStalled) return ['danger', 'Disk stalled', `On node ${id}`];
   if (holdOffMs > 0) return ['warn', 'Holding off', `No grants for ${duration(holdOffMs)}`];
-  if (healthy === null) return ['warn', 'Unknown', 'No report from the leader'];
   const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
   const down = members.filter((member) => isDown(member, leader)).length;
-  if (down > 0) return ['warn', 'Degraded', `${plural(down, 'node')} down. ${spare}`];
+  if (down > 0) return ['warn', 'Degraded', `${plural(down, 'node')} unreachable. ${spare}`];
+  // Only the leader knows whether the members are caught up.
+  if (healthy === null) return ['ok', 'Available', `All ${members.length} nodes respond`];
   return [healthy ? 'ok' : 'warn', healthy ? 'Healthy' : 'Degraded', members.length === 1 ? 'A single node' : spare];
 }
 
@@ -42,8 +43,8 @@ export function Health({ cluster, isReachable }) {
 /** @param {Member} member @param {Cluster} cluster */
 function role(member, { leader }) {
   const { id, voter, wanted } = member;
+  if (isDown(member, leader)) return html`<${Badge} tone="danger">Unreachable<//>`;
   if (id === leader) return html`<${Badge} tone="ok">Leader<//>`;
-  if (isDown(member, leader)) return html`<${Badge} tone="danger">Down<//>`;
   if (wanted === 'leaving') return html`<${Badge} tone="warn">Leaving<//>`;
   if (!voter && wanted === 'voter') return html`<${Badge} tone="warn">Joining<//>`;
   return html`<${Badge}>${voter ? 'Follower' : 'Learner'}<//>`;
@@ -75,6 +76,7 @@ export function Members({ cluster, isOperator }) {
   const note = cluster && [
     `Term ${cluster.term}`,
     `cluster version ${cluster.level}`,
+    cluster.role !== 'leader' && `reported by node ${cluster.id}; only the leader reports lag and contact`,
     cluster.pendingNames.length > 0 && `not yet joined: ${cluster.pendingNames.map(({ name }) => name).join(', ')}`,
   ].filter(Boolean).join(' · ');
   return html`<${Card} title="Members" help="health" note=${note} flush>

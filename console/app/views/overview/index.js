@@ -18,6 +18,8 @@ import { Health, Members } from './cluster.js';
 
 const CONTENDED_MAX = 6;
 const DEADLOCKS_MAX = 3;
+/** The age from which a report says nothing about the cluster's health. */
+const STALE_MS = 15_000;
 
 /** Ranks locks by the sum of their recent and current waits. @param {Activity} activity @param {{ key: string, ms: number }[]} current */
 function mostContended(activity, current) {
@@ -56,7 +58,7 @@ function Contended({ rows, locks }) {
 
 /** @param {ViewProps} props */
 export function Overview({ visitor }) {
-  const { locks, activity, deadlocks, cluster, isLoaded, isPartial, status } = useLive();
+  const { locks, activity, deadlocks, cluster, clusterAt, isLoaded, isPartial, status } = useLive();
   const statistics = useStatistics();
   const now = Date.now();
   const all = [...locks.values()];
@@ -75,7 +77,7 @@ export function Overview({ visitor }) {
     ${deadlocks?.deadlocks.slice(0, DEADLOCKS_MAX).map((deadlock) => html`<${Deadlock} deadlock=${deadlock} />`)}
     ${more > 0 && html`<a href=${href('locks', { status: 'deadlocked' })}>${plural(more, 'more deadlock')}</a>`}
     <div class="stats">
-      <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting'} />
+      <${Health} cluster=${cluster} isReachable=${status !== 'Reconnecting' && now - clusterAt < STALE_MS} />
       <${Stat} label="Held locks" value=${known(all.filter(holding).length)} note=${[plural(sum(holding), 'holder'), onHold]} />
       <${Stat} label="Waiting requests" value=${known(requests)} note="on ${plural(queues.length, 'lock')}${standbys > 0 ? `, plus ${plural(standbys, 'standby')}` : ''}" />
       <${Stat} label="Longest current wait" value=${duration(longest?.ms)} note=${longest ? html`<${LockLink} name=${longest.key} />` : 'No request waits'} />
