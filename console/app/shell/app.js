@@ -6,6 +6,7 @@ import { html, useEffect, useState } from '../ui/html.js';
 import { Failed, Loading } from '../ui/parts.js';
 import { Frame } from './frame.js';
 import { Brand, LogIn } from './login.js';
+import { takeTicket } from './routes.js';
 
 /** @import { Failure } from '../data/api.js' */
 /** @import { Visitor } from '../data/types.js' */
@@ -22,12 +23,19 @@ export function App() {
       const reason = /** @type {CustomEvent<string>} */ (event).detail;
       setState((old) => (old.visitor ? { visitor: null, reason } : old));
     });
-    const start = () =>
+    const resume = (/** @type {Failure | undefined} */ refusal) =>
       get('/console/session').then(onVisitor, (/** @type {Failure} */ error) => {
-        setState(error.isTransient ? { error } : { visitor: null });
-        if (error.isTransient) setTimeout(start, RETRY_MS);
+        setState(error.isTransient ? { error } : { visitor: null, error: refusal });
+        if (error.isTransient) setTimeout(resume, RETRY_MS, refusal);
       });
-    void start();
+    const redeem = () => {
+      const ticket = takeTicket();
+      if (ticket) setState({});
+      return ticket && retry(() => call('POST', '/console/session', { ticket })).then(onVisitor, resume);
+    };
+    // A link that is pasted into an open console changes only the fragment.
+    addEventListener('hashchange', redeem);
+    if (!redeem()) void resume(undefined);
   }, []);
   const logOut = () =>
     retry(() => call('DELETE', '/console/session')).then(
@@ -35,7 +43,7 @@ export function App() {
       (failure) => toast(`You are still logged in. ${failure.message}`),
     );
   if (visitor) return html`<${Frame} visitor=${visitor} onLogOut=${logOut} />`;
-  if (visitor === null) return html`<${LogIn} reason=${reason} onVisitor=${onVisitor} />`;
+  if (visitor === null) return html`<${LogIn} reason=${reason} error=${error} onVisitor=${onVisitor} />`;
   return html`<main class="log-in">
     <h1><${Brand} /></h1>
     ${error ? html`<${Failed} title="Reconnecting" error=${error} />` : html`<${Loading} />`}

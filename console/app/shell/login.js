@@ -8,9 +8,9 @@ import { Alert, Failed } from '../ui/parts.js';
 
 export const Brand = () => html`<span class="brand"><${Icon} name="locks" />Evermind</span>`;
 
-/** @param {{ reason?: string, onVisitor: (visitor: Visitor) => void }} props */
-export function LogIn({ reason, onVisitor }) {
-  const [state, setState] = useState(/** @type {{ isBusy?: boolean, error?: Error }} */ ({}));
+/** @param {{ reason?: string, error?: Error, onVisitor: (visitor: Visitor) => void }} props */
+export function LogIn({ reason, error, onVisitor }) {
+  const [state, setState] = useState(/** @type {{ isBusy?: boolean, error?: Error }} */ ({ error }));
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useEffect(() => {
     document.title = 'Log in · Evermind';
@@ -33,6 +33,6 @@ export function LogIn({ reason, onVisitor }) {
       <${Failed} title="The log-in failed" error=${state.error} />
       <button class="primary" aria-disabled=${state.isBusy}>Log in</button>
     </form>
-    <p class="muted"><code>evermind dev</code> prints both when it starts.</p>
+    <p class="muted">Or run <code>evermind console</code>, which logs you in.</p>
   </main>`;
 }

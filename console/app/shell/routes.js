@@ -8,6 +8,13 @@ import { query } from '../data/api.js';
 /** Safari throws after 100 changes of the URL in 10 s, so typing updates it with a delay. */
 const URL_DELAY_MS = 120;
 
+/** Returns the login ticket of `evermind console`, and removes it from the URL and the browser's history. */
+export function takeTicket() {
+  const ticket = /^#ticket=(.*)$/.exec(location.hash)?.[1];
+  if (ticket !== undefined) location.replace('#/');
+  return ticket;
+}
+
 function parse() {
   const [, view = '', search = ''] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   return { view, params: new URLSearchParams(search) };
