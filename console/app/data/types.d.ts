@@ -63,3 +63,12 @@ export interface LiveLock {
   moreHolders: number;
   moreWaiters: number;
 }
+
+/** A wait, a grant, or a wait and then a grant. Times are on the server's wall clock, in ms. */
+export type Request = Partial<Schemas['HistoryRecord']> & {
+  queued?: number;
+  granted?: number;
+  /** The end of the work. After a release with a delay, it is earlier than `ended`. */
+  finished?: number;
+  ended?: number;
+};

@@ -5,7 +5,6 @@ import { live, useLive } from '../data/live.js';
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from '../ui/html.js';
 import { Icon } from '../ui/icon.js';
 import { Alert, Badge, Empty, Loading, Page } from '../ui/parts.js';
-import { Locks } from '../views/locks/index.js';
 import { Overview } from '../views/overview/index.js';
 import { Brand } from './login.js';
 import { href, route } from './routes.js';
@@ -27,7 +26,7 @@ const lazy = (load) => (props) => {
 /** @type {Map<string, { View: View, label?: string }>} */
 const VIEWS = new Map([
   ['', { label: 'Overview', View: Overview }],
-  ['locks', { label: 'Locks', View: Locks }],
+  ['locks', { label: 'Locks', View: lazy(async () => (await import('../views/locks/index.js')).Locks) }],
   ['lock', { View: lazy(async () => (await import('../views/lock/index.js')).Lock) }],
   ['sessions', { label: 'Sessions', View: lazy(async () => (await import('../views/sessions.js')).Sessions) }],
   ['events', { label: 'Events', View: lazy(async () => (await import('../views/events.js')).Events) }],

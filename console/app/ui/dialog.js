@@ -13,7 +13,13 @@ const TOAST_MS = 6000;
 export function FormDialog({ title, submit, danger, onSubmit, onClose, children }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [state, setState] = useState(/** @type {{ isBusy?: boolean, error?: Error }} */ ({}));
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => {
+    dialog.current?.showModal();
+    // The browser would focus a link in the text.
+    /** @type {HTMLElement | null | undefined} */
+    const control = dialog.current?.querySelector('input, textarea, button');
+    control?.focus();
+  }, []);
   const close = () => dialog.current?.close();
   const send = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();

@@ -4,22 +4,25 @@
 /** @import { Column } from '../ui/table.js' */
 /** @import { Entry, Feed } from './events/feed.js' */
 import { setParams } from '../shell/routes.js';
-import { count, date, duration, plural, time, words } from '../ui/format.js';
-import { html, useState } from '../ui/html.js';
+import { count, date, duration, plural, shortDate, time, words } from '../ui/format.js';
+import { html, useEffect, useState } from '../ui/html.js';
 import { Badge, Card, Empty, Failed, LockLink, Owner, Page, Search, Token } from '../ui/parts.js';
+import { TimeRange, rangeOf } from '../ui/range.js';
 import { Pager, Table } from '../ui/table.js';
 import { KEPT_MAX, useFeed } from './events/feed.js';
 
 const PAGE_SIZE = 50;
 
 /**
- * The label and the tone of each event type.
+ * The label and the tone of each event type, and of each outcome of a release.
  * @type {Record<string, [string, string]>}
  */
 const TYPES = {
   granted: ['Granted', 'ok'],
   queued: ['Queued', 'info'],
   released: ['Released', 'neutral'],
+  success: ['Succeeded', 'ok'],
+  failure: ['Failed', 'danger'],
   expired: ['Expired', 'danger'],
   force_released: ['Force-released', 'danger'],
   wait_ended: ['Wait ended', 'warn'],
@@ -30,15 +33,18 @@ const TYPES = {
 };
 
 /** The types of the filter "Problems". */
-const PROBLEMS = ['expired', 'force_released', 'wait_ended'];
+const PROBLEMS = ['failure', 'expired', 'force_released', 'wait_ended'];
 
 /** @type {Record<string, string>} */
 const REASONS = { window_passed: 'timed out', released: 'cancelled' };
 
 /** @param {Entry} entry */
-function describe({ type, reason, heldMs, waitedMs, mode, permits, limit }) {
+function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, anyOf, hold, outcomeMessage }) {
   const isRequest = type === 'granted' || type === 'queued';
   const parts = [
+    outcomeMessage,
+    isRequest && hold && 'hold',
+    isRequest && anyOf && `any of ${anyOf.length}`,
     reason && (REASONS[reason] ?? words(reason)),
     heldMs !== undefined && `held for ${duration(heldMs)}`,
     waitedMs !== undefined && `waited ${duration(waitedMs)}`,
@@ -49,10 +55,21 @@ function describe({ type, reason, heldMs, waitedMs, mode, permits, limit }) {
   return parts.filter(Boolean).join(', ');
 }
 
+/** @param {Entry} entry */
+function badge({ type, outcome }) {
+  const [label, tone] = TYPES[outcome ?? type] ?? [words(type), 'neutral'];
+  return html`<${Badge} tone=${tone}>${label}<//>`;
+}
+
+/** The history reaches back for months, so an earlier day is named. @param {Entry} entry */
+const when = ({ at }) => html`<time class="mono" title=${date(at)}>
+  ${time(at)}${shortDate(at) !== shortDate(Date.now()) && html`<span class="below">${shortDate(at)}</span>`}
+</time>`;
+
 /** @type {Column<Entry>[]} */
 const COLUMNS = [
-  { name: 'Time', width: 's', cell: ({ at }) => html`<time class="mono" title=${date(at)}>${time(at)}</time>` },
-  { name: 'Event', width: 'm', cell: ({ type }) => html`<${Badge} tone=${TYPES[type]?.[1] ?? 'neutral'}>${TYPES[type]?.[0] ?? words(type)}<//>` },
+  { name: 'Time', width: 's', cell: when },
+  { name: 'Event', width: 'm', cell: badge },
   { name: 'Lock', cell: ({ key }) => key && html`<${LockLink} name=${key} />` },
   { name: 'Owner', cell: ({ owner }) => html`<${Owner} name=${owner} />` },
   { name: 'Details', cell: (entry) => describe(entry) && html`<span class="muted" title=${describe(entry)}>${describe(entry)}</span>` },
@@ -64,12 +81,19 @@ export function Events({ visitor, identity, params }) {
   const text = params.get('q') ?? '';
   const type = params.get('type') ?? '';
   const needle = text.trim().toLowerCase();
+  const range = rangeOf(params);
+  const from = (range.to ?? Date.now()) - (range.span ?? Infinity);
   const matches = (/** @type {Entry} */ entry) =>
-    (!type || (type === 'problems' ? PROBLEMS.includes(entry.type) : entry.type === type)) &&
+    entry.at >= from && entry.at <= (range.to ?? Infinity) &&
+    (!type || (type === 'problems' ? PROBLEMS.includes(entry.outcome ?? entry.type) : entry.type === type || entry.outcome === type)) &&
     (!needle || `${entry.key ?? ''}\n${entry.owner ?? ''}`.toLowerCase().includes(needle));
-  const feed = useFeed(visitor.operator ? identity : undefined, matches);
+  const feed = useFeed(visitor.operator ? identity : undefined, matches, range.to);
   const [paused, setPaused] = useState(/** @type {Feed | undefined} */ (undefined));
   const [page, setPage] = useState(0);
+  useEffect(() => {
+    setPage(0);
+    setPaused(undefined);
+  }, [range.span, range.to]);
 
   const { entries, completeSince } = paused ?? feed;
   const rows = entries?.filter(matches);
@@ -89,12 +113,12 @@ export function Events({ visitor, identity, params }) {
     setPage(to);
   };
   const empty =
-    needle || type
+    needle || type || range.span || range.to
       ? html`<${Empty} title="No event matches">Matching events appear here as they happen.<//>`
       : html`<${Empty} title="No events yet">Grants, waits and releases appear here as they happen.<//>`;
 
   return html`
-    <${Page} title="Events" subtitle="Grants, waits and releases, newest first.">
+    <${Page} title="Events" subtitle="Grants, waits and releases, newest first." actions=${html`<${TimeRange} ...${range} />`}>
       <${Failed} error=${feed.error} />
       <div class="toolbar">
         <${Search} label="Search events" placeholder="Lock or owner" value=${text} onInput=${(/** @type {string} */ q) => filter({ q })} />

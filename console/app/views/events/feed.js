@@ -4,6 +4,7 @@
 import { get, pause, query } from '../../data/api.js';
 import { follow } from '../../data/follow.js';
 import { live } from '../../data/live.js';
+import { timestamp } from '../../data/requests.js';
 import { useEffect, useRef, useState } from '../../ui/html.js';
 
 /**
@@ -30,7 +31,7 @@ const TYPES = 'granted,released,expired,force_released,queued,wait_ended,delay_e
  */
 function replay(records) {
   const events = records.flatMap((record) => {
-    const { key, owner, ticket, fencingToken, mode, permits, limit, queuedMs, grantedMs, endedMs, end } = record;
+    const { key, owner, ticket, fencingToken, mode, permits, limit, queuedMs, grantedMs, endedMs, end, outcome, outcomeMessage } = record;
     const offset = Date.parse(record.startedAt) - (queuedMs ?? grantedMs ?? endedMs ?? 0);
     const between = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to) =>
       from === undefined || to === undefined ? undefined : to - from;
@@ -40,7 +41,7 @@ function replay(records) {
       { clusterMs: record.downgradedMs, type: 'downgraded', fencingToken },
       fencingToken === undefined
         ? { clusterMs: endedMs, type: 'wait_ended', ticket, reason: end, waitedMs: between(queuedMs, endedMs) }
-        : { clusterMs: endedMs, type: end, fencingToken, heldMs: between(grantedMs, endedMs) },
+        : { clusterMs: endedMs, type: end, fencingToken, outcome, outcomeMessage, heldMs: between(grantedMs, endedMs) },
       { clusterMs: record.delayEndedMs, type: 'delay_ended' },
     ];
     return steps.flatMap(({ clusterMs, ...step }) =>
@@ -55,8 +56,9 @@ function replay(records) {
  * Follows the events of a tenant while the component is mounted.
  * @param {string | undefined} identity Set for an operator, whose stream has all identities.
  * @param {(entry: Entry) => boolean} matches The current filter.
+ * @param {number} [to] The end of a time range. With it, the feed has only the past.
  */
-export function useFeed(identity, matches) {
+export function useFeed(identity, matches, to) {
   const [feed, setFeed] = useState(/** @type {Feed} */ ({}));
   const filter = useRef(matches);
   filter.current = matches;
@@ -96,12 +98,11 @@ export function useFeed(identity, matches) {
 
     async function run() {
       /** @type {Schemas['History']} */
-      const history = await get(live.path('history') + query({ prefix: live.visitor.prefix, limit: RECORDS_MAX }), end.signal);
+      const history = await get(live.path('history') + query({ prefix: live.visitor.prefix, to: timestamp(to), limit: RECORDS_MAX }), end.signal);
       if (end.signal.aborted) return;
       const past = replay(history.records);
-      const cutAt = history.cursor ? (history.records.at(-1)?.endedMs ?? history.clusterMs) : 0;
-      const since = Date.parse(history.completeSince);
-      completeSince = since + Math.max(0, cutAt - history.completeSinceMs);
+      const cutAt = history.cursor ? Date.parse(history.records.at(-1)?.endedAt ?? history.now) : 0;
+      completeSince = Math.max(Date.parse(history.completeSince), cutAt);
       entries = [];
       add(past);
       // A wait that was granted in the past has no ticket in its grant.
@@ -110,6 +111,7 @@ export function useFeed(identity, matches) {
         if ((grantedMs ?? endedMs) === undefined) queued.set(`${ticket} ${key}`, queuedMs);
       }
       setFeed({ entries, completeSince });
+      if (to !== undefined) return end.abort();
       await follow({
         path: identity ? '/admin/events' : '/v1/events',
         params: { types: TYPES, prefix: live.visitor.prefix },
@@ -137,6 +139,6 @@ export function useFeed(identity, matches) {
       end.abort();
       clearTimeout(timer);
     };
-  }, [identity]);
+  }, [identity, to]);
   return feed;
 }

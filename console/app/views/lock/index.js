@@ -2,26 +2,33 @@
 
 import { percentile } from '../../data/activity.js';
 import { query } from '../../data/api.js';
-import { useLive } from '../../data/live.js';
+import { live, useLive } from '../../data/live.js';
+import { isCandidate } from '../../data/locks.js';
 import { useRead } from '../../data/read.js';
-import { href } from '../../shell/routes.js';
+import { idOf, startOf, union, useRequests } from '../../data/requests.js';
 import { count, duration, plural } from '../../ui/format.js';
 import { html, useState } from '../../ui/html.js';
 import { Deadlock, Status, kindOf } from '../../ui/lock.js';
-import { Alert, Failed, Owner, Page, Stat } from '../../ui/parts.js';
+import { Failed, Owner, Page, Stat } from '../../ui/parts.js';
+import { Crumbs } from '../../ui/prefix.js';
+import { TimeRange, rangeOf } from '../../ui/range.js';
 import { Advice, useStatistics } from '../advice.js';
+import { PlaceHold } from '../hold.js';
 import { Evict, ForceRelease, SetLimit } from './actions.js';
-import { merge, useRequests } from './requests.js';
+import { Notice } from './notice.js';
+import { Pool } from './pool.js';
+import { Runs } from './runs.js';
 import { History, Holders, Queue } from './tables.js';
 import { Timeline } from './timeline.js';
 import { Why } from './why.js';
 
-/** @import { Schemas, ViewProps } from '../../data/types.js' */
-/** @import { Request } from './requests.js' */
+/** @import { Request, Schemas, ViewProps } from '../../data/types.js' */
 /** @import { Holder } from './tables.js' */
-/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number }} Dialog */
+/** @typedef {{ release?: Holder, evict?: { name: string, owner?: string, ticket?: number }, limit?: number, hold?: boolean }} Dialog */
 
 const POLL_MS = 2000;
+/** A longer lease makes a long lock, which the permission `hold` may release. */
+const LEASE_MS_MAX = 86_400_000;
 
 /** Reads the lock, its queue and its blockers. @param {string} key */
 function useLock(key) {
@@ -44,18 +51,31 @@ function useLock(key) {
 const Typical = ({ label, times }) => html`<${Stat} label=${label} value=${duration(percentile(times, 0.5))}
   note=${times.length > 0 ? `longest ${duration(percentile(times, 1))}` : 'No history yet'} />`;
 
+/**
+ * Completes the history with the current holders and waiters, and sorts it by start. It lacks those
+ * that are older than `since`, and the metadata of waiters.
+ * @param {Request[]} requests @param {Request[]} current @param {number} since
+ */
+function merge(requests, current, since) {
+  const metadata = new Map(current.map((request) => [idOf(request), request.metadata]));
+  return union(requests, current.filter((request) => startOf(request) <= since + 1000))
+    .map((request) => ({ metadata: metadata.get(idOf(request)), ...request }))
+    .sort((a, b) => startOf(a) - startOf(b));
+}
+
 /** @param {ViewProps} props */
-export function Lock({ visitor, params }) {
+export function Lock({ params }) {
   const name = params.get('key') ?? '';
   const { lock, holders, readAt, queue, blockers, error, reload } = useLock(name);
-  const history = useRequests(name, reload);
+  const range = rangeOf(params);
+  const { skew = 0, ...history } = useRequests(name, range.to, reload);
   const statistics = useStatistics(name);
   const [dialog, setDialog] = useState(/** @type {Dialog} */ ({}));
   const close = () => {
     setDialog({});
     reload();
   };
-  const above = html`<a class="back" href=${href('locks')}>All locks</a>`;
+  const above = html`<${Crumbs} path=${name} />`;
   if (error && !error.isTransient) return html`<${Page} title=${name || 'Lock'} above=${above}><${Failed} error=${error} /><//>`;
 
   const now = Date.now();
@@ -64,30 +84,40 @@ export function Lock({ visitor, params }) {
   const holding = lock?.holderCount ?? holders?.length ?? 0;
   /** @type {Request[]} */
   const current = [
-    ...(holders ?? []).map(({ owner, fencingToken, heldFor = readAt }) => ({ owner, fencingToken, granted: readAt - heldFor })),
-    ...(waiters ?? []).map(({ owner, ticket, waited }) => ({ owner, ticket, queued: queue.at - waited })),
+    ...(holders ?? []).map((holder) => ({ ...holder, granted: readAt - skew - (holder.heldFor ?? readAt) })),
+    ...(waiters ?? []).map((waiter) => ({ ...waiter, queued: queue.at - skew - waiter.waited })),
   ];
-  const requests = history.requests && merge(history.requests, current, history.since ?? 0);
-  const spans = (/** @type {'queued' | 'granted'} */ from, /** @type {'granted' | 'ended'} */ to) =>
+  const from = (range.to ?? now - skew) - (range.span ?? Infinity);
+  const isInRange = (/** @type {Request} */ request) => (request.ended ?? Infinity) >= from && startOf(request) <= (range.to ?? Infinity);
+  const requests = history.requests && merge(history.requests, current, history.since ?? 0).filter(isInRange);
+  const spans = (/** @type {'queued' | 'granted'} */ from, /** @type {'granted' | 'finished'} */ to) =>
     (requests ?? []).map((request) => (request[to] ?? NaN) - (request[from] ?? NaN)).filter((ms) => ms >= 0);
 
   // The server lists the 100 oldest holders. The history has the others, without their leases.
   const later = holders && holding > holders.length
     ? (requests ?? []).flatMap(({ owner, fencingToken = 0, granted = now, ended }) =>
-        !ended && fencingToken > (holders.at(-1)?.fencingToken ?? 0) ? [{ owner, fencingToken, heldFor: readAt - granted }] : [])
+        !ended && fencingToken > (holders.at(-1)?.fencingToken ?? 0) ? [{ owner, fencingToken, heldFor: readAt - skew - granted }] : [])
     : [];
   const allHolders = holders && [...holders, ...later];
 
-  const canForce = visitor.permissions?.includes('force') ?? true;
+  const canForce = live.may('force');
+  const canRelease = canForce || (live.may('hold') && lock && (lock.hold || lock.expiresIn > LEASE_MS_MAX));
+  const isElection = holding === 1 && current.every(isCandidate);
+  const isReleased = holding === 1 && lock?.released;
   const first = holders?.[0];
   const deadlock = blockers?.deadlock;
   const newest = deadlock?.cycle[0];
   const permits = holders?.reduce((sum, { permits = 1 }) => sum + permits, 0) ?? 0;
   const kind = lock && `${kindOf(lock)}${lock.limit === undefined ? ' lock' : holding > (holders?.length ?? 0)
     ? ` with ${plural(lock.limit, 'permit')}` : `, ${count(permits)} of ${plural(lock.limit, 'permit')} in use`}`;
-  const badge = holders && html`<${Status} holders=${holding} waiters=${waiting} isDeadlocked=${blockers?.deadlocked} />`;
-  const actions = canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`;
-  const why = waiting > 0 && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} />`;
+  const badge = holders && html`<${Status} holders=${holding} waiters=${waiting}
+    isHold=${holding > 0 && lock?.hold} isReleased=${isReleased} isElection=${isElection} isDeadlocked=${blockers?.deadlocked} />`;
+  const actions = html`
+    <${TimeRange} ...${range} />
+    ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
+    ${live.may('hold') && !lock?.hold && html`<button onClick=${() => setDialog({ hold: true })}>Place hold</button>`}
+  `;
+  const why = waiting > 0 && !isElection && !lock?.hold && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} />`;
   // A holder that waits for another lock is the news of the page, so the chain comes first.
   const isChained = blockers?.chain.some(({ depth }) => depth > 0);
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>
@@ -99,27 +129,31 @@ export function Lock({ visitor, params }) {
         ${!canForce && html`<span>To break it here, log in with the admin token or an API key that has the <code>force</code> permission.</span>`}
       </p>
     <//>`}
-    ${lock?.delay !== undefined && html`<${Alert} tone="warn" title="Lock delay">
-      The lease of <${Owner} name=${lock.owner} /> has expired. The lock is not granted for another ${duration(lock.delay - (now - readAt))}.
-    <//>`}
+    ${lock && html`<${Notice} lock=${lock} readAt=${readAt} onEndHold=${canRelease && (() => setDialog({ release: lock }))} />`}
     <div class="stats">
-      <${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
-        note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : 'No holder'} />
-      <${Stat} label="Waiting" value=${count(waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : 'The queue is empty'} />
-      <${Typical} label="Median hold" times=${spans('granted', 'ended')} />
+      ${isReleased
+        ? html`<${Stat} label="Free in" value=${duration(lock.expiresIn + readAt - now)} note="The job has finished" />`
+        : html`<${Stat} label="Held for" value=${duration(first?.heldFor === undefined ? null : first.heldFor + now - readAt)}
+            note=${first ? html`by <${Owner} name=${first.owner} />${holding > 1 && ` and ${count(holding - 1)} more`}` : 'No holder'} />`}
+      <${Stat} label=${isElection ? 'Standing by' : 'Waiting'} value=${count(waiting)} note=${waiters?.[0] ? `longest ${duration(waiters[0].waited + now - queue.at)}` : 'The queue is empty'} />
+      <${Typical} label="Median hold" times=${spans('granted', 'finished')} />
       <${Typical} label="Median wait" times=${spans('queued', 'granted')} />
     </div>
     ${isChained && why}
-    <${Timeline} requests=${requests} since=${history.since} error=${history.error} />
+    <${Runs} requests=${requests} />
+    <${Timeline} requests=${requests} since=${history.since} error=${history.error} now=${now - skew} range=${range} />
     ${!isChained && why}
-    <${Holders} rows=${allHolders} total=${holding} age=${now - readAt} onRelease=${canForce && ((/** @type {Holder} */ release) => setDialog({ release }))} />
+    <${Pool} requests=${current} />
+    <${Holders} rows=${allHolders} total=${holding} age=${now - readAt}
+      onRelease=${canRelease && !lock?.hold && ((/** @type {Holder} */ release) => setDialog({ release }))} />
     <${Queue} rows=${waiters} total=${waiting} age=${now - queue.at}
       onEvict=${canForce && ((/** @type {Schemas['Waiter']} */ waiter) => setDialog({ evict: { ...waiter, name } }))} />
-    ${!canForce && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
+    ${!canRelease && holding > 0 && !deadlock && html`<p class="muted">To release this lock or evict a waiter, log in with the admin token or an API key that has the <code>force</code> permission.</p>`}
     <${Advice} locks=${statistics.data?.keys.filter(({ key }) => key === name)} />
     <${History} requests=${requests} />
     ${dialog.release && html`<${ForceRelease} name=${name} ...${dialog.release} onClose=${close}
       isCurrent=${allHolders?.some(({ fencingToken }) => fencingToken === dialog.release?.fencingToken)} />`}
+    ${dialog.hold && html`<${PlaceHold} name=${name} onClose=${close} />`}
     ${dialog.evict && html`<${Evict} ...${dialog.evict} onClose=${close} />`}
     ${dialog.limit !== undefined && html`<${SetLimit} name=${name} limit=${dialog.limit} onClose=${close} />`}
   <//>`;

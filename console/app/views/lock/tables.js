@@ -1,25 +1,31 @@
 // The holders, the queue and the history of one lock.
 
+import { isCandidate } from '../../data/locks.js';
+import { idOf, startOf } from '../../data/requests.js';
 import { count, date, duration, plural } from '../../ui/format.js';
 import { html } from '../../ui/html.js';
-import { Badge, LockLink, Owner } from '../../ui/parts.js';
+import { Outcome } from '../../ui/outcome.js';
+import { Badge, LockLink, Metadata, Owner, Token } from '../../ui/parts.js';
 import { Paged } from '../../ui/table.js';
-import { outcome, startOf } from './requests.js';
 
-/** @import { Schemas } from '../../data/types.js' */
+/** @import { Request, Schemas } from '../../data/types.js' */
 /** @import { Column } from '../../ui/table.js' */
-/** @import { Request } from './requests.js' */
-/** @typedef {Partial<Schemas['SharedHolder']> & { fencingToken: number, keys?: string[] }} Holder */
+/** @typedef {Partial<Schemas['LockView']> & { fencingToken: number }} Holder */
 
 /** @param {{ owner?: string, metadata?: object, keys?: string[] }} client */
-const client = ({ owner, metadata = {}, keys }) => html`
+const client = ({ owner, metadata, keys }) => html`
   <${Owner} name=${owner} />
-  ${Object.keys(metadata).length > 0 && html`<dl class="metadata">
-    ${Object.entries(metadata).map(([name, value]) =>
-      html`<div><dt><bdi>${name}</bdi></dt><dd><bdi>${typeof value === 'string' ? value : JSON.stringify(value)}</bdi></dd></div>`)}
-  </dl>`}
+  <${Metadata} metadata=${metadata} />
   ${keys && html`<small class="keys muted">Together: ${keys.map((key) => html`<${LockLink} name=${key} /> `)}</small>`}
 `;
+
+/** @param {Schemas['Waiter']} waiter */
+function wants(waiter) {
+  if (waiter.anyOf) return html`<span title=${waiter.anyOf.join('\n')}>Any of ${waiter.anyOf.length}</span>`;
+  if (waiter.permits) return plural(waiter.permits, 'permit');
+  if (isCandidate(waiter)) return 'Leadership';
+  return waiter.mode ? 'Shared' : 'Exclusive';
+}
 
 /** @template {{ owner?: string }} T @param {string} name @param {((row: T) => void) | undefined} act @returns {Column<T>[]} */
 const action = (name, act) =>
@@ -30,15 +36,15 @@ const action = (name, act) =>
 export function Holders({ rows, total, age, onRelease }) {
   /** @type {Column<Holder>[]} */
   const columns = [
-    { name: 'Owner', cell: (holder) => html`${holder.released && html`<${Badge}>Released with a delay<//> `}${client(holder)}` },
+    { name: 'Owner', cell: (holder) => html`${holder.released && html`<${Badge}>Finished<//> `}${client(holder)}` },
     { name: 'API key', width: 's', cell: ({ apiKey }) => apiKey ?? '–' },
-    { name: 'Token', numeric: true, cell: ({ fencingToken }) => html`<span class="mono">${fencingToken}</span>` },
+    { name: 'Token', numeric: true, width: 's', cell: ({ fencingToken }) => html`<${Token} value=${fencingToken} />` },
     ...(rows?.[0]?.permits ? [{ name: 'Permits', numeric: true, cell: (/** @type {Holder} */ { permits }) => count(permits) }] : []),
     { name: 'Held for', numeric: true, width: 's', cell: ({ heldFor }) => duration(heldFor === undefined ? null : heldFor + age) },
-    { name: 'Lease left', numeric: true, width: 's', cell: ({ expiresIn }) => duration(expiresIn === undefined ? null : expiresIn - age) },
+    { name: 'Lease left', numeric: true, width: 's', cell: ({ expiresIn, noExpiry }) => (noExpiry ? 'No expiry' : duration(expiresIn && expiresIn - age)) },
     ...action('Force release', onRelease),
   ];
-  return html`<${Paged} label="Holders" note=${rows && total > rows.length && `${count(rows.length)} of ${count(total)}`} columns=${columns}
+  return html`<${Paged} label="Holders" help="leases" note=${rows && total > rows.length && `${count(rows.length)} of ${count(total)}`} columns=${columns}
     rows=${rows} rowKey=${(/** @type {Holder} */ holder) => holder.fencingToken} empty="No client holds this lock" />`;
 }
 
@@ -48,7 +54,7 @@ export function Queue({ rows, total, age, onEvict }) {
   const columns = [
     { name: 'Owner', cell: (waiter) => html`<span class="place">${(rows?.indexOf(waiter) ?? 0) + 1}</span>
       ${!waiter.connected && html`<${Badge} tone="danger">Disconnected<//> `}${client(waiter)}` },
-    { name: 'Wants', width: 'm', cell: ({ permits, mode }) => (permits ? plural(permits, 'permit') : mode ? 'Shared' : 'Exclusive') },
+    { name: 'Wants', width: 'm', cell: wants },
     { name: 'Ticket', numeric: true, width: 'm', cell: ({ ticket }) => html`<span class="mono">${ticket}</span>` },
     { name: 'Waited', numeric: true, width: 'm', cell: ({ waited }) => duration(waited + age) },
     ...action('Evict', onEvict),
@@ -62,14 +68,16 @@ export function History({ requests }) {
   const between = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to) => duration(from && to ? to - from : null);
   /** @type {Column<Request>[]} */
   const columns = [
-    { name: 'Owner', cell: ({ owner }) => html`<${Owner} name=${owner} />` },
-    { name: 'Outcome', cell: (request) => html`<${Badge} tone=${outcome(request)[1]}>${outcome(request)[0]}<//>` },
-    { name: 'Started', cell: (request) => date(request.startedAt ?? startOf(request)) },
-    { name: 'Token', numeric: true, cell: ({ fencingToken }) => html`<span class="mono">${fencingToken ?? '–'}</span>` },
-    { name: 'Waited', numeric: true, width: 'm', cell: ({ queued, granted, ended }) => between(queued, granted ?? ended) },
-    { name: 'Held', numeric: true, width: 'm', cell: ({ granted, ended }) => between(granted, ended) },
+    { name: 'Owner', cell: client },
+    { name: 'Outcome', width: 'm', cell: (request) => html`<${Outcome} request=${request} />` },
+    { name: 'Started', cell: (request) => html`<time>${date(startOf(request))}</time>` },
+    { name: 'Waited', numeric: true, cell: ({ queued, granted, ended }) => between(queued, granted ?? ended) },
+    { name: 'Held', numeric: true, cell: ({ granted, finished }) => between(granted, finished) },
+    { name: 'Refused', numeric: true, cell: ({ refused }) => count(refused) },
+    { name: 'Token', numeric: true, cell: ({ fencingToken }) => html`<${Token} value=${fencingToken} />` },
   ];
-  const rows = requests?.filter(({ ended }) => ended).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
-  return html`<${Paged} label="History" note="newest first" columns=${columns} rows=${rows}
-    rowKey=${(/** @type {Request} */ request) => `${request.fencingToken} ${request.ticket}`} empty="No finished requests" />`;
+  const rows = requests?.filter(({ finished }) => finished).sort((a, b) => (b.finished ?? 0) - (a.finished ?? 0));
+  return html`<div class="history">
+    <${Paged} label="History" help="runs" note="newest first" columns=${columns} rows=${rows} rowKey=${idOf} empty="No finished requests" />
+  </div>`;
 }

@@ -1,92 +1,112 @@
-// The timeline: a lane for each owner, with a bar for each wait and each grant.
+// The timeline: a lane for each client, with a bar for each wait and each grant.
 
-import { count, duration, time } from '../../ui/format.js';
-import { html, useState } from '../../ui/html.js';
+import { startOf } from '../../data/requests.js';
+import { count, date, duration, plural, shortDate, time, withoutPid } from '../../ui/format.js';
+import { html } from '../../ui/html.js';
+import { outcomeOf } from '../../ui/outcome.js';
 import { Card, Empty, Failed, Loading, Owner } from '../../ui/parts.js';
-import { outcome, startOf } from './requests.js';
+import { lanesOf } from './lanes.js';
 
-/** @import { Request } from './requests.js' */
+/** @import { Request } from '../../data/types.js' */
+/** @import { Lane } from './lanes.js' */
+/** @typedef {{ from: number, to: number, now: number }} Scale */
 
 const MINUTE = 60_000;
-/** Each span divides into 4 round intervals. */
-const SPANS_MS = [1 / 3, 1, 2, 4, 8, 20, 60, 240, 720, 1440].map((minutes) => minutes * MINUTE);
-const CHOICES_MS = [0, MINUTE, 20 * MINUTE, 60 * MINUTE];
+const DAY = 1440 * MINUTE;
+/** The intervals between the labels of the axis. */
+const STEPS_MS = [
+  ...[5000, 15_000, 30_000],
+  ...[1, 2, 5, 15, 30, 60, 120, 360, 720].map((minutes) => minutes * MINUTE),
+  ...[1, 2, 4, 8, 30, 100].map((days) => days * DAY),
+];
+const STEPS = 4;
 /** The automatic span covers this number of requests. */
 const FIT = 10;
-const LANES_MAX = 24;
 
-/** Puts each request into the first lane of its owner that is free. @param {Request[]} requests @param {number} from */
-function lanesOf(requests, from) {
-  /** @type {Map<string | undefined, Request[][]>} */
-  const owners = new Map();
-  for (const request of requests) {
-    const lanes = owners.get(request.owner) ?? [];
-    owners.set(request.owner, lanes);
-    if ((request.ended ?? Infinity) < from) continue;
-    const lane = lanes.find((lane) => (lane.at(-1)?.ended ?? Infinity) <= startOf(request));
-    if (lane) lane.push(request);
-    else lanes.push([request]);
-  }
-  const all = [...owners.values()].flat().map((requests) => ({ requests, last: requests[requests.length - 1] }));
-  // Half of the lanes are for the oldest holders, and the rest for the latest activity.
-  const holders = all.filter(({ last }) => !last.end && last.granted !== undefined).slice(0, LANES_MAX / 2);
-  const latest = [...all].sort((a, b) => Number(!b.last.end) - Number(!a.last.end) || startOf(b.last) - startOf(a.last));
-  const shown = new Set([...new Set([...holders, ...latest])].slice(0, LANES_MAX));
-  return { lanes: all.filter((lane) => shown.has(lane)), more: all.length - shown.size };
+/** @param {number} span */
+const stepOf = (span) => STEPS_MS.find((step) => step * STEPS >= span) ?? STEPS_MS[STEPS_MS.length - 1];
+
+/** Returns the position of a time, in percent. @param {number} at @param {Scale} scale */
+const x = (at, { from, to }) => Math.min(100, Math.max(0, (100 * (at - from)) / (to - from)));
+
+/** Returns round local times, with their labels and positions. @param {Scale} scale */
+function ticksOf(scale) {
+  const step = stepOf(scale.to - scale.from);
+  const zone = (/** @type {number} */ at) => new Date(at).getTimezoneOffset() * MINUTE;
+  const last = Math.floor((scale.to - zone(scale.to)) / step) * step;
+  return Array.from({ length: STEPS }, (_, n) => {
+    const local = last - n * step;
+    const at = local + zone(local + zone(local));
+    const clock = step < MINUTE ? time(at) : time(at).slice(0, -3);
+    return { label: local % DAY === 0 ? shortDate(at) : clock, left: x(at, scale) };
+  }).filter(({ left }) => left > 0);
 }
 
-/** @param {{ request: Request, now: number, span: number }} props */
-function Bars({ request, now, span }) {
-  const { queued, granted, ended, fencingToken } = request;
-  const [state, tone] = outcome(request);
-  const x = (/** @type {number} */ at) => Math.max(0, 100 - (100 * (now - at)) / span);
-  const bar = (/** @type {string} */ kind, /** @type {number} */ from, /** @type {number | undefined} */ to, /** @type {string} */ verb) => {
-    if ((to ?? now) < now - span) return null;
-    const [width, length] = [x(to ?? now) - x(from), duration((to ?? now) - from)];
-    const title = `${verb} ${length} from ${time(from)}\n${state}${fencingToken ? `, token ${fencingToken}` : ''}`;
-    return html`<i class="bar ${kind} ${to ? '' : 'open'}" title=${title} style=${{ right: `${100 - x(to ?? now)}%`, width: `${width}%` }}>
-      ${width > 4 && html`<span class=${length.length > 6 ? 'long' : undefined}>${length}</span>`}
+/** @param {{ request: Request, scale: Scale }} props */
+function Bars({ request, scale }) {
+  const { owner = '', queued, granted, finished, ended, fencingToken } = request;
+  const [state, tone] = outcomeOf(request);
+  const bar = (/** @type {string} */ kind, /** @type {number} */ from, /** @type {number | undefined} */ end, /** @type {string} */ verb) => {
+    const to = end ?? scale.now;
+    if (to < scale.from || (from > scale.to && scale.to < scale.now)) return null;
+    const [width, length] = [x(to, scale) - x(from, scale), duration(to - from)];
+    const title = `${verb} ${length} from ${date(from)}\n${state}${fencingToken ? `, token ${fencingToken}` : ''}\n${owner}`;
+    return html`<i class="bar ${kind} ${end ? '' : 'open'}" title=${title} style=${{ right: `${100 - x(to, scale)}%`, width: `${width}%` }}>
+      ${width > 4 && kind !== 'cool' && html`<span class=${length.length > 6 ? 'long' : undefined}>${length}</span>`}
     </i>`;
   };
+  const isMarked = tone === 'danger' && finished && finished >= scale.from && finished <= scale.to;
   return [
     queued !== undefined && bar('wait', queued, granted ?? ended, 'Waited'),
-    granted !== undefined && bar('hold', granted, ended, 'Held'),
-    ended && tone === 'danger' && html`<i class="cross" title=${state} style=${{ left: `${x(ended)}%` }} />`,
+    finished && finished !== ended && bar('cool', finished, ended, 'Cooled down'),
+    granted !== undefined && bar('hold', granted, finished, 'Held'),
+    isMarked && html`<i class="cross" title=${state} style=${{ left: `${x(finished, scale)}%` }} />`,
   ];
 }
 
-/** @param {{ requests?: Request[], since?: number, error?: Error }} props */
-export function Timeline({ requests, since = 0, error }) {
-  const [choice, setChoice] = useState(0);
+/** @param {Lane} lane */
+function nameOf({ requests, last }) {
+  if (requests.every(({ owner }) => owner === last.owner)) return html`<${Owner} name=${last.owner} />`;
+  const clients = new Set(requests.map(({ owner }) => withoutPid(owner)));
+  return clients.size > 1 ? plural(clients.size, 'client') : html`<${Owner} name=${withoutPid(last.owner)} />`;
+}
+
+/** @param {{ requests?: Request[], since?: number, error?: Error, now: number, range: import('../../ui/range.js').Range }} props */
+export function Timeline({ requests, since = 0, error, now, range }) {
   if (!requests) return html`<${Card} title="Timeline">${error ? html`<${Failed} error=${error} />` : html`<${Loading} />`}<//>`;
-  const now = Date.now();
+  const to = range.to ?? now;
   const oldest = requests.at(-FIT) ?? requests[0];
-  const span = choice || (SPANS_MS.find((span) => !oldest || now - startOf(oldest) <= span) ?? SPANS_MS[SPANS_MS.length - 1]);
-  const { lanes, more } = lanesOf(requests, now - span);
-  const choices = html`<div class="segmented" role="group" aria-label="Time span">
-    ${CHOICES_MS.map((ms) => html`<button aria-pressed=${ms === choice} onClick=${() => setChoice(ms)}>${ms ? duration(ms) : 'Fit'}</button>`)}
-  </div>`;
-  const lane = (/** @type {{ requests: Request[], last: Request }} */ { requests, last }) => {
-    const [state, tone] = outcome(last);
+  const scale = { from: to - (range.span ?? STEPS * stepOf(oldest ? to - startOf(oldest) : 0)), to, now };
+  const { lanes, more } = lanesOf(requests, scale.from);
+  const ticks = ticksOf(scale);
+  const row = (/** @type {Lane} */ lane) => {
+    const [state, tone] = outcomeOf(lane.last);
     return html`<li>
-      <span class="owner"><${Owner} name=${last.owner} /></span>
-      <span class="track" aria-hidden="true">${requests.map((request) => html`<${Bars} request=${request} now=${now} span=${span} />`)}</span>
-      <span class="state ${last.end && tone !== 'danger' ? 'neutral' : tone}"> ${state.toLowerCase()}</span>
+      <span class="owner">${nameOf(lane)}</span>
+      <span class="track" aria-hidden="true">
+        ${ticks.map(({ left }) => html`<i class="tick" style=${{ left: `${left}%` }} />`)}
+        ${lane.requests.map((request) => html`<${Bars} request=${request} scale=${scale} />`)}
+      </span>
+      <span class="state ${tone}"> ${state.toLowerCase()}</span>
     </li>`;
   };
-  return html`<${Card} title="Timeline" actions=${choices}>
+  return html`<${Card} title="Timeline" note="${duration(to - scale.from)} until ${range.to ? date(to) : 'now'}">
+    <${Failed} title="The history may be out of date" error=${error} />
     ${lanes.length === 0
-      ? html`<${Empty} title="No requests in this time span">A request for this lock appears here at once.<//>`
+      ? html`<${Empty} title="No requests in this time range" />`
       : html`<div class="timeline">
-          <div class="axis" aria-hidden="true">${[4, 3, 2, 1, 0].map((n) => html`<span>${n ? `−${duration((span * n) / 4)}` : 'now'}</span>`)}</div>
-          <ul aria-label="Timeline">${lanes.map(lane)}</ul>
+          <div class="axis" aria-hidden="true">
+            ${ticks.map(({ label, left }) => left > 3 && left < 97 && html`<span style=${{ left: `${left}%` }}>${label}</span>`)}
+          </div>
+          <ul aria-label="Timeline">${lanes.map(row)}</ul>
         </div>`}
     <div class="legend">
       <span><i class="bar hold" />Held</span>
       <span><i class="bar wait" />Waited</span>
-      <span><i class="cross" />Expired, timed out or forced</span>
+      ${requests.some(({ releasedAt }) => releasedAt) && html`<span><i class="bar cool" />Cooled down</span>`}
+      <span><i class="cross" />Failed, expired, timed out or forced</span>
       <span class="end">
-        ${more > 0 && `${count(more)} more not shown. `}${since > now - span && `History is complete since ${time(since)}.`}
+        ${more > 0 && `${count(more)} more not shown. `}${since > scale.from && `History is complete since ${date(since)}.`}
       </span>
     </div>
   <//>`;

@@ -1,16 +1,21 @@
 // The list of locks.
 
-import { deadlockedKeys, useLive } from '../../data/live.js';
+import { query } from '../../data/api.js';
+import { deadlockedKeys, live, useLive } from '../../data/live.js';
 import { LOCKS_MAX, firstHolder, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
+import { useRead } from '../../data/read.js';
 import { href, setParams } from '../../shell/routes.js';
 import { count, duration } from '../../ui/format.js';
 import { html, useMemo, useState } from '../../ui/html.js';
 import { QueueLength, Status, kindOf } from '../../ui/lock.js';
 import { Alert, Card, Empty, LockLink, Owner, Page, Search } from '../../ui/parts.js';
+import { Folders } from '../../ui/prefix.js';
 import { Pager, Table } from '../../ui/table.js';
+import { PlaceHold } from '../hold.js';
+import { Finished, useLatest } from './finished.js';
 import { PAGE_SIZE, Rows, search } from './rows.js';
 
-/** @import { LiveLock, ViewProps } from '../../data/types.js' */
+/** @import { LiveLock, Schemas, ViewProps } from '../../data/types.js' */
 
 /** @param {LiveLock} lock */
 function holder(lock) {
@@ -40,16 +45,31 @@ function queue(lock) {
   return html`<${QueueLength} length=${waiting(lock)} />`;
 }
 
+/** Marks the grants that were released with a delay, which no event reports. @param {string} prefix */
+function useDelayedReleases(prefix) {
+  /** @type {{ data?: Schemas['LocksPage'] }} */
+  const { data } = useRead(live.path('locks') + query({ prefix, limit: 1000 }));
+  for (const { key, fencingToken, released } of data?.locks ?? []) {
+    const holder = released && live.locks.get(key)?.holders.get(fencingToken);
+    if (holder) holder.released = true;
+  }
+}
+
 /** @param {ViewProps} props */
-export function Locks({ params }) {
+export function Locks({ visitor, params }) {
   const { locks, isLoaded, isPartial } = useLive();
   const [round, setRound] = useState(0);
+  const [isPlacing, setPlacing] = useState(false);
+  const prefix = params.get('prefix') || visitor.prefix || '';
   const [text, status, sort] = [params.get('q') ?? '', params.get('status') ?? '', params.get('sort') ?? '-waiting'];
   const page = Math.trunc(Number(params.get('page'))) || 0;
   const change = (/** @type {Record<string, string>} */ changes) => setParams({ ...changes, page: '' });
 
+  const latest = useLatest(prefix, text);
+  useDelayedReleases(prefix);
   const deadlocked = deadlockedKeys();
-  const found = search(locks.values(), text);
+  const found = search(locks.values(), text).filter(({ key }) => key.startsWith(prefix));
+  const keys = [...found, ...(latest.records ?? []).filter(({ key }) => !locks.has(key))].map(({ key }) => key);
   const contended = found.filter(isContended);
   const filters = [
     { id: '', name: 'All', locks: found },
@@ -58,7 +78,7 @@ export function Locks({ params }) {
     { id: 'deadlocked', name: 'Deadlocked', locks: found.filter((lock) => deadlocked.has(lock.key) && waiting(lock)) },
   ];
   const matches = filters.find(({ id }) => id === status)?.locks ?? found;
-  const rows = useMemo(() => new Rows(matches, sort, page), [locks, text, status, sort, page, round]);
+  const rows = useMemo(() => new Rows(matches, sort, page), [locks, prefix, text, status, sort, page, round]);
 
   /** @type {import('../../ui/table.js').Column<LiveLock>[]} */
   const columns = [
@@ -73,11 +93,15 @@ export function Locks({ params }) {
     { name: 'Held for', sort: 'held', numeric: true, width: 's', cell: heldFor },
     { name: 'Waiting', sort: 'waiting', numeric: true, width: 's', cell: queue },
   ];
-  const open = text.trim() && html`<a href=${href('lock', { key: text.trim() })}>Open the lock <bdi class="mono">${text.trim()}</bdi></a>`;
-  const empty = text || status
-    ? html`<${Empty} title="No lock matches">The list has only locks that are held or awaited. ${open}<//>`
+  const open = text.trim() && !latest.records?.length &&
+    html`<a href=${href('lock', { key: text.trim() })}>Open the lock <bdi class="mono">${text.trim()}</bdi></a>`;
+  const empty = text || status || params.has('prefix')
+    ? html`<${Empty} title="No held or awaited lock matches">${open}<//>`
     : html`<${Empty} title="No locks are held">Try <code>evermind lock run demo -- sleep 60</code>, and it appears here.<//>`;
-  const actions = html`<button onClick=${() => setRound(round + 1)}>Sort again</button>`;
+  const actions = html`
+    <button onClick=${() => setRound(round + 1)}>Sort again</button>
+    ${live.may('hold') && html`<button onClick=${() => setPlacing(true)}>Place hold</button>`}
+  `;
   return html`<${Page} title="Locks" subtitle="Live. Rows keep their place." actions=${actions}>
     ${isPartial && html`<${Alert} tone="warn" title="The list is incomplete">
       The console tracks up to ${count(LOCKS_MAX)} locks. Search for the full key to open any other lock.
@@ -90,10 +114,13 @@ export function Locks({ params }) {
         </button>`)}
       </div>
     </div>
+    <${Folders} prefix=${prefix} keys=${keys} />
     <div class="lock-list"><${Card} flush>
       <${Table} steady label="Locks" columns=${columns} rows=${isLoaded ? rows.update(matches, locks) : undefined}
         rowKey=${(/** @type {LiveLock} */ lock) => lock.key} empty=${empty} sort=${sort} onSort=${(/** @type {string} */ sort) => change({ sort })} />
       <${Pager} page=${rows.page} size=${PAGE_SIZE} total=${matches.length} onPage=${(/** @type {number} */ page) => setParams({ page: page || '' })} />
     <//></div>
+    ${!status && html`<${Finished} ...${latest} />`}
+    ${isPlacing && html`<${PlaceHold} prefix=${prefix} onClose=${() => setPlacing(false)} />`}
   <//>`;
 }

@@ -1,0 +1,32 @@
+// Navigation by the prefixes of keys.
+
+import { live } from '../data/live.js';
+import { href } from '../shell/routes.js';
+import { count } from './format.js';
+import { html } from './html.js';
+
+/** A level of a key ends with a slash or a colon. */
+const LEVEL = /[^/:]*[/:]+/gy;
+const FOLDERS_MAX = 30;
+
+/** Returns a link to each level of `path` that the user may read. @param {{ path: string }} props */
+export function Crumbs({ path }) {
+  const links = [...path.matchAll(LEVEL)].map(({ 0: name, index }) => {
+    const prefix = path.slice(0, index) + name;
+    return prefix.startsWith(live.visitor.prefix ?? '') && html`<a class="mono" href=${href('locks', { prefix })}><bdi>${name}</bdi></a>`;
+  });
+  return html`<span class="crumbs"><a href=${href('locks')}>All locks</a>${links}</span>`;
+}
+
+/** Shows the path to `prefix`, and the largest levels below it. @param {{ prefix: string, keys: string[] }} props */
+export function Folders({ prefix, keys }) {
+  const folders = [...Map.groupBy(keys, (key) => key.slice(prefix.length).match(LEVEL)?.[0] ?? '')].filter(([name]) => name);
+  const largest = folders.sort(([, a], [, b]) => b.length - a.length).slice(0, FOLDERS_MAX).sort(([a], [b]) => (a < b ? -1 : 1));
+  return html`<div class="folders" role="group" aria-label="Prefixes">
+    <${Crumbs} path=${prefix} />
+    ${largest.map(([name, { length }]) => html`<a key=${name} href=${href('locks', { prefix: prefix + name })}>
+      <bdi class="mono">${name}</bdi> <span class="muted">${count(length)}</span>
+    </a>`)}
+    ${folders.length > FOLDERS_MAX && html`<span class="muted">${count(folders.length - FOLDERS_MAX)} more</span>`}
+  </div>`;
+}
