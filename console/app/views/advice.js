@@ -21,7 +21,7 @@ const exact = (ms) => (ms % 1000 === 0 && ms <= 3_600_000 ? duration(ms) : `${co
 
 /** @param {Row} advice */
 function change({ lock, setting, value }) {
-  if (value === null) return 'Use finer-grained keys';
+  if (value == null) return 'Use finer-grained keys';
   const [name, current] = setting === 'lease' ? ['lease', lock.lease] : ['maximum wait', lock.window];
   return `Set the ${name} to ${exact(value)} instead of ${exact(current)}`;
 }
