@@ -172,6 +172,8 @@ mod tests {
                 fifo: false,
                 is_shared: false,
                 is_several: false,
+                is_pool: false,
+                is_hold: false,
                 caller: 0,
             },
             counts: Counts {

@@ -145,6 +145,7 @@ impl LockRecord {
             LockChange::SessionEnded(_)
             | LockChange::DelayEnded(_)
             | LockChange::Downgraded(_)
+            | LockChange::ReleaseDeferred(_)
             | LockChange::LimitChanged(_) => {}
             LockChange::Extended(token) => {
                 counts.extended += 1;

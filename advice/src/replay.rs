@@ -275,6 +275,7 @@ impl Run<'_> {
             holder: holder(number),
             after_ms: 0,
             idempotency: None,
+            outcome: None,
         };
         let outcome = self.apply(Action::Release(release));
         let is_late = matches!(outcome, Outcome::Refused(_));

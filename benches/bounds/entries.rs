@@ -9,7 +9,7 @@ use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::world::{MEASURED_MS, World};
-use crate::{admin, expiry, locks};
+use crate::{admin, expiry, locks, pools};
 
 const TIME_MAX: Duration = Duration::from_millis(50);
 /// Other processes can slow a run down through the caches, so a slow case gets further runs.
@@ -43,10 +43,12 @@ cases! {
     Action::Acquire(_) => locks::acquire_starts_32_grants, locks::acquire_ends_64_own_waits,
         locks::acquire_copies_64_semaphores, locks::acquire_meets_2048_expired_holders,
         locks::acquire_as_api_keys_expire, locks::acquire_in_full_cluster,
-        locks::own_waits_as_api_keys_expire, locks::own_waits_in_full_cluster;
+        locks::own_waits_as_api_keys_expire, locks::own_waits_in_full_cluster,
+        pools::pool_meets_64_expired_members, pools::pool_as_api_keys_expire;
     Action::Resume(_) => locks::resume_starts_32_grants;
     Action::Extend(_) => locks::extend_settles_8192_waits;
-    Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers;
+    Action::Release(_) => locks::release_hands_over_64_keys, locks::release_wakes_readers,
+        pools::pool_hands_over_member;
     Action::Abandon(_) => locks::abandon_hands_over_64_keys;
     Action::Reattach(_) => locks::reattach_to_64_queues;
     Action::DetachNode { .. } => locks::detach_heavy_waits;
@@ -63,12 +65,12 @@ cases! {
         expiry::expire_for_16000_tenants, expiry::expire_all_api_keys,
         expiry::expire_all_licences,
         expiry::expire_clients_in_full_cluster, expiry::expire_waits_in_full_cluster,
-        expiry::expire_waits_as_api_keys_expire;
+        expiry::expire_waits_as_api_keys_expire, pools::pool_members_expire;
     Action::CreateLicence(_) => admin::create_licence;
     Action::UpdateLicence(_) => admin::renew_licence;
     Action::RevokeLicence(_) => admin::revoke_licence;
     Action::AddApiKey { .. } => admin::add_api_key;
-    Action::CreateApiKey { .. } => admin::create_api_key;
+    Action::CreateApiKey { .. } | Action::IssueApiKey { .. } => admin::create_api_key;
     Action::DeleteApiKey { .. } => admin::delete_api_key;
     Action::DeleteApiKeyById { .. } => admin::delete_api_key_by_id;
     Action::BeginAudit(_) => admin::begin_audit;

@@ -1,8 +1,8 @@
 //! The most expensive states and inputs of the commands on locks and sessions.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, CloseSession, EvictWaiter, Extend, ForceRelease, Lifetime,
-    LockKeys, LockMode, Release, Resume, SessionCommand, SessionStep, SetLimit,
+    Acquire, Action, Attachment, CloseSession, EvictWaiter, Extend, ForceRelease, LeaseChange,
+    Lifetime, LockKeys, LockMode, Release, Resume, SessionCommand, SessionStep, SetLimit,
 };
 use evermind_lock::limits::{
     CLEANUP_BUDGET, COMMAND_BUDGET, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
@@ -128,18 +128,19 @@ pub(crate) fn extend_settles_8192_waits(w: &mut World) -> Action {
         caller: held.caller,
         keys: held.claim.keys,
         holder: held.holder,
-        extend_by_ms: 1,
+        change: LeaseChange::Add(1),
         idempotency: Some(w.numbered(0, settled)),
     })
 }
 
-fn release(held: Acquire) -> Action {
+pub(crate) fn release(held: Acquire) -> Action {
     Action::Release(Release {
         caller: held.caller,
         keys: held.claim.keys,
         holder: held.holder,
         after_ms: 0,
         idempotency: None,
+        outcome: None,
     })
 }
 

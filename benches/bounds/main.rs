@@ -9,6 +9,7 @@ mod entries;
 mod expiry;
 mod locks;
 mod memory;
+mod pools;
 mod states;
 mod world;
 

@@ -1,18 +1,18 @@
 //! The memory of each kind of state in its most wasteful shape, as the growth of the resident set.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Extend, Idempotency, Lifetime, LockMode, OpId, Release, SessionId,
-    Settled,
+    Acquire, Action, Attachment, Extend, Idempotency, LeaseChange, Lifetime, LockMode, OpId,
+    Release, SessionId, Settled,
 };
 use evermind_lock::limits::{
     ATTACHMENTS_PER_WAITER_MAX, CLIENT_OPERATIONS_MAX, DESCRIPTION_OVERHEAD_BYTES,
     HOLDER_BYTES_MAX, HOLDING_BYTES, KEY_BYTES_MAX, LEASE_BYTES, LEASE_MS_MAX, METADATA_BYTES_MAX,
-    OWNER_BYTES_MAX, WAITER_BYTES, text_bytes,
+    OWNER_BYTES_MAX, POOL_MEMBER_BYTES, WAITER_BYTES, text_bytes,
 };
 use evermind_lock::names::{Holder, IdempotencyKey, Key};
 
 use crate::locks::SHORT;
-use crate::states::{NAMES, all_ranges};
+use crate::states::{NAMES, all_ranges, key_set};
 use crate::world::{Tenant, World, again, bytes, description, key, keys, long_key, text};
 
 pub(crate) struct Shape {
@@ -48,6 +48,7 @@ shapes! {
     inherited_session_lock: 40_000, HOLDING_BYTES + 2 * LONG_KEY_BYTES;
     last_of_many_readers: 20_000, HOLDING_BYTES + 2 * LONG_KEY_BYTES;
     two_keys: 40_000, 2 * (HOLDING_BYTES + 64);
+    pool_member: 10_000, HOLDING_BYTES + 64 * (POOL_MEMBER_BYTES + text_bytes(64));
     abandoned_wait: 20_000, WAITER_BYTES + LONG_KEY_BYTES + LONG_LEASE_BYTES;
     waiting_request: 100_000, 1_024;
     description_and_lease: 30_000, LONG_LEASE_BYTES
@@ -111,7 +112,7 @@ fn extended_lease(w: &mut World, tenant: &Tenant, number: usize) {
         caller: lease.caller,
         keys: lease.claim.keys,
         holder: lease.holder,
-        extend_by_ms: number as u64 * 7_919 % 1_000_003 + 1,
+        change: LeaseChange::Add(number as u64 * 7_919 % 1_000_003 + 1),
         idempotency: None,
     }));
 }
@@ -124,6 +125,7 @@ fn release(w: &mut World, held: &Acquire) {
         holder: held.holder,
         after_ms: 0,
         idempotency: None,
+        outcome: None,
     }));
 }
 
@@ -178,6 +180,11 @@ fn last_of_many_readers(w: &mut World, tenant: &Tenant, number: usize) {
 
 fn two_keys(w: &mut World, tenant: &Tenant, number: usize) {
     let lease = w.request(tenant, keys([2 * number, 2 * number + 1]));
+    w.acquire(lease);
+}
+
+fn pool_member(w: &mut World, tenant: &Tenant, number: usize) {
+    let lease = crate::pools::request(w, tenant, key_set(number));
     w.acquire(lease);
 }
 

@@ -3,8 +3,8 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Claim, Command, Extend, KeyHash, KeyId, OpId, Operation, Release,
-    Stamp,
+    Acquire, Action, Attachment, Claim, Command, Extend, KeyHash, KeyId, LeaseChange, OpId,
+    Operation, Release, Stamp,
 };
 use evermind_lock::limits::{WAITERS_PER_RESOURCE_MAX, WINDOW_MS_MAX};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
@@ -111,7 +111,7 @@ fn extend_of(key: &Key, holder: &Holder) -> Action {
         caller: CALLER,
         keys: key.clone().into(),
         holder: holder.clone(),
-        extend_by_ms: 1,
+        change: LeaseChange::Add(1),
         idempotency: None,
     })
 }
@@ -123,6 +123,7 @@ fn release_of(key: &Key, holder: &Holder) -> Action {
         holder: holder.clone(),
         after_ms: 0,
         idempotency: None,
+        outcome: None,
     })
 }
 

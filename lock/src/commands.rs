@@ -66,6 +66,16 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
                 .create_key(&licence, hash, terms, state.wall_ms);
             return created.map(Outcome::ApiKeyCreated);
         }
+        Action::IssueApiKey {
+            licence,
+            hash,
+            terms,
+        } => {
+            let created = state
+                .accounts
+                .issue_key(licence, hash, Some(terms), state.wall_ms);
+            return created.map(Outcome::ApiKeyCreated);
+        }
         Action::BeginAudit(entry) => {
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }

@@ -47,6 +47,7 @@
 //!     keys: Key::new("backup")?.into(),
 //!     holder: Holder::new("first")?,
 //!     after_ms: 0,
+//!     outcome: None,
 //!     idempotency: None,
 //! }));
 //! // The wait of the third entry ended: `second` holds the lock, with a higher fencing token.
@@ -88,7 +89,7 @@ pub use model::{
     audit, claim, cluster_version, command, description, details, key_set, key_terms, licence,
     limits, lineage, lock_event, logout, member, metering, names, outcome, session, view,
 };
-pub(crate) use model::{client_operation, ids, request};
+pub(crate) use model::{client_operation, ids, job_outcome, request};
 
 /// A deliberate use of a forbidden API: clippy fails here if the lints above stop detecting it.
 #[cfg(all(clippy, not(test)))]

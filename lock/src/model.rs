@@ -8,6 +8,7 @@ pub mod command;
 pub mod description;
 pub mod details;
 pub(crate) mod ids;
+pub(crate) mod job_outcome;
 pub mod key_set;
 pub mod key_terms;
 pub mod licence;

@@ -106,6 +106,10 @@
 //! | `release-held-with-waiter` | an accepted release of a lock with a waiter | A3 |
 //! | `release-never-held` | 50 accepted releases on a healthy cluster | A3 |
 //! | `deposed-leader-confirms` | an acceptance by a leader that was just cut off, and soon returns | A1 |
+//! | `pool-waits-for-first-member` | the release of a later member while a request waits for the pool | W3 |
+//! | `pool-takes-reserved-member` | a request for a pool while a multi-key request waits for a member | W3 |
+//! | `pool-retry-takes-second-member` | an acquire of a pool that is repeated with only its uuid | W3 |
+//! | `downgrade-drops-delay` | a downgraded grant with a lock delay that expires | W3 |
 
 use std::fmt;
 use std::hint::black_box;
@@ -232,6 +236,10 @@ mutants! {
     ReleaseHeldWithWaiter = "release-held-with-waiter": "an accepted release is held although its lock has a waiter";
     ReleaseNeverHeld = "release-never-held": "an accepted release is proposed at once, so it needs a sync of its own";
     DeposedLeaderConfirms = "deposed-leader-confirms": "the body after an acceptance has an outcome although the release was proposed in a later term";
+    PoolWaitsForFirstMember = "pool-waits-for-first-member": "a waiter for a pool is woken only by the first member";
+    PoolTakesReservedMember = "pool-takes-reserved-member": "a request for a pool takes a member that is reserved for an earlier waiter";
+    PoolRetryTakesSecondMember = "pool-retry-takes-second-member": "a uuid that holds a member and repeats its acquire gets another member";
+    DowngradeDropsDelay = "downgrade-drops-delay": "a downgrade removes the lock delay of its grant";
 }
 
 impl Mutant {

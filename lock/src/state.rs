@@ -14,7 +14,7 @@ use locks::Locks;
 use locks::attachments::Attachments;
 use locks::descriptions::Descriptions;
 use locks::forced_releases::ForcedReleases;
-use locks::grant::Grant;
+use locks::grant::{Grant, remaining_ms};
 use locks::hold_off::HoldOff;
 use locks::lock::Lock;
 use locks::pinned_limits::PinnedLimits;
@@ -28,7 +28,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
 use crate::lineage::Lineage;
-use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
+use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
 
@@ -126,12 +126,18 @@ impl State {
         self.cluster.settings().cluster_version
     }
 
-    /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key.
+    /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key, or
+    /// the granted member of a pool.
     pub(crate) fn note(&mut self, lead: &Resource, subject: Subject<'_>, change: LockChange) {
         let description = self.descriptions.get(lead, subject.holder);
         let has_details = description.is_some() || subject.mode != LockMode::Exclusive;
         let asked = subject.waiter.map(|waiter| waiter.params(description));
         for resource in lead.each(subject.keys) {
+            if matches!(change, LockChange::WaitEnded(_, WaitEnd::OtherMember))
+                && *resource == *lead
+            {
+                continue;
+            }
             self.lock_events.push(LockEvent {
                 resource: resource.into_owned(),
                 change,
@@ -140,6 +146,7 @@ impl State {
                 details: has_details
                     .then(|| Box::new((description.cloned().unwrap_or_default(), subject.mode))),
                 asked: asked.unwrap_or_default(),
+                outcome: None,
             });
         }
     }
@@ -158,6 +165,7 @@ impl State {
             held_ms: None,
             details: None,
             asked,
+            outcome: None,
         });
     }
 
@@ -184,6 +192,7 @@ impl State {
             held_ms: None,
             details: Some(Box::new((session.description, LockMode::Exclusive))),
             asked: AcquireParams::default(),
+            outcome: None,
         });
     }
 
@@ -237,13 +246,21 @@ impl State {
     ) -> bool {
         keys.set().is_some_and(|keys| {
             keys.iter().any(|key| {
-                self.locks.get(&resource.with_key(key)).is_some_and(|lock| {
-                    let held = lock.grants.of(holder).map(|_| lock.grants.keys());
-                    let own = held.or_else(|| lock.queue.of(holder).map(Waiter::keys));
-                    own.is_some_and(|own| own != Some(keys))
-                })
+                let resource = resource.with_key(key);
+                self.granted_member(&resource, holder).is_some()
+                    || self.locks.get(&resource).is_some_and(|lock| {
+                        let held = lock.grants.of(holder).map(|_| lock.grants.keys());
+                        let own = held.or_else(|| lock.queue.of(holder).map(Waiter::keys));
+                        own.is_some_and(|own| own != Some(keys))
+                    })
             })
         })
+    }
+
+    /// Returns the lock that `holder` got from a pool to which `resource` belongs.
+    #[inline]
+    pub(crate) fn granted_member(&self, resource: &Resource, holder: &Holder) -> Option<Resource> {
+        self.locks.index.pool_grants.of_holder(resource, holder)
     }
 
     /// Returns all keys of `holder`'s multi-key grant or wait on a lock; `None` for a single key.
@@ -279,8 +296,9 @@ impl State {
     pub(crate) fn left_ms(&self, resource: &Resource, fencing_token: u64) -> Option<u64> {
         let lock = self.locks.get(resource)?;
         let grant = lock.grants.with_token(fencing_token)?;
-        let left_ms = self.end_ms(lock, grant).checked_sub(self.now_ms);
-        left_ms.filter(|_| !grant.holder.is_released())
+        let end_ms = self.end_ms(lock, grant);
+        (end_ms >= self.now_ms && !grant.holder.is_released())
+            .then(|| remaining_ms(end_ms, self.now_ms))
     }
 
     /// Returns the fencing token of the oldest unexpired grant, and the grant's remaining time in
@@ -289,7 +307,7 @@ impl State {
         let (token, end_ms) = lock
             .grants
             .shown(self.now_ms, |grant| self.end_ms(lock, grant))?;
-        Some((token, end_ms - self.now_ms))
+        Some((token, remaining_ms(end_ms, self.now_ms)))
     }
 
     /// Returns `true` if a lock can be granted now, or if a disconnect, a revoked API key, an

@@ -83,6 +83,8 @@ fn asked(lock: &KeyStatistics) -> AcquireParams {
         fifo: lock.fifo,
         is_shared: lock.shared,
         is_several: false,
+        is_pool: false,
+        is_hold: false,
         caller: 0,
     }
 }
@@ -191,6 +193,8 @@ mod tests {
             fifo: true,
             is_shared: false,
             is_several: false,
+            is_pool: false,
+            is_hold: false,
             caller: 0,
         };
         let then = |text: &str| text.parse::<Changes>().unwrap().apply(now);

@@ -119,6 +119,7 @@ impl Store {
             LockChange::Extended(_)
             | LockChange::SessionEnded(_)
             | LockChange::LimitChanged(_)
+            | LockChange::ReleaseDeferred(_)
             | LockChange::Used(_) => return,
         };
         self.stamp = self.stamp.next(event.at_ms);

@@ -28,6 +28,7 @@ fn event(identity: &str, key: &str, change: LockChange) -> LockEvent {
         held_ms: None,
         details: None,
         asked: AcquireParams::default(),
+        outcome: None,
     }
 }
 

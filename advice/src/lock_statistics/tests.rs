@@ -28,8 +28,11 @@ fn happens(statistics: &mut LockStatistics, at_ms: u64, since_ms: u64, change: L
             fifo: false,
             is_shared: false,
             is_several: false,
+            is_pool: false,
+            is_hold: false,
             caller: u32::try_from(since_ms).unwrap(),
         },
+        outcome: None,
     });
 }
 
@@ -136,6 +139,7 @@ fn contend(statistics: &mut LockStatistics, identity: &str, keys: usize, times: 
             held_ms: None,
             details: None,
             asked: AcquireParams::default(),
+            outcome: None,
         });
     }
 }
@@ -208,6 +212,7 @@ fn the_hottest_of_a_million_locks_are_known_in_12_mib() {
             held_ms: None,
             details: None,
             asked: AcquireParams::default(),
+            outcome: None,
         };
         for change in changes {
             event.change = *change;

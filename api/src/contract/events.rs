@@ -65,7 +65,7 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
             });
             (None, None)
         }
-        LockChange::Used(_) => (None, None),
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => (None, None),
     };
     reply
 }
@@ -110,7 +110,7 @@ pub(crate) fn kind(change: LockChange) -> EventType {
         LockChange::LimitChanged(_) => EventType::LimitChanged,
         LockChange::SessionEnded(_) => EventType::SessionEnded,
         // The event log does not store usage events, and no query matches the default type.
-        LockChange::Used(_) => EventType::default(),
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => EventType::default(),
     }
 }
 
@@ -123,6 +123,7 @@ pub(crate) fn wait_end(why: WaitEnd) -> EndReason {
         WaitEnd::KeyRevoked(_) => EndReason::KeyRevoked,
         WaitEnd::SessionEnded => EndReason::SessionEnded,
         WaitEnd::LimitLowered => EndReason::LimitLowered,
+        WaitEnd::OtherMember => EndReason::OtherMember,
     }
 }
 

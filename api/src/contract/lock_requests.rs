@@ -154,6 +154,8 @@ impl AcquireBody {
                 owner: self.owner.clone(),
                 metadata: self.metadata.clone(),
             },
+            is_pool: false,
+            is_hold: false,
         }
     }
 

@@ -276,6 +276,7 @@ fn forbidden(missing: Missing) -> Problem {
     let detail = match missing {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
+        Missing::Hold => "the API key lacks the `hold` permission",
         Missing::Force => {
             "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
         }

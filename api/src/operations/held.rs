@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
+use evermind_lock::command::{Action, Extend, Idempotency, LeaseChange, LockKeys, Release};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
 use evermind_protocol::{Extended, Released};
@@ -33,7 +33,7 @@ pub(crate) async fn extend<B: Backend>(
         caller: caller.id,
         keys: LockKeys::new(wanted.key, wanted.keys.clone()),
         holder: wanted.uuid,
-        extend_by_ms: wanted.extend_by_ms,
+        change: LeaseChange::Add(wanted.extend_by_ms),
         idempotency,
     });
     let extending = pin!(state.backend.decide_for(&caller.identity, action));
@@ -87,6 +87,7 @@ pub(crate) async fn release<B: Backend>(
         holder: wanted.uuid,
         after_ms: wanted.after_ms,
         idempotency,
+        outcome: None,
     };
     let backend = &state.backend;
     let identity = &caller.identity;

@@ -39,6 +39,7 @@ fn happens_to(fake: &Fake, log_index: u64, identity: &str, key: &str, change: Lo
         details: matches!(change, LockChange::Granted(..))
             .then(|| Box::new((description, LockMode::Exclusive))),
         asked: AcquireParams::default(),
+        outcome: None,
     };
     fake.events
         .log

@@ -139,7 +139,7 @@ async fn extended_and_released() {
         assert_eq!(reply.body, r#"{"released":true,"message":null}"#);
         assert_eq!(reply.header("evermind-log-index"), Some("7"));
     }
-    assert_eq!(server.fake.extends()[0].extend_by_ms, 2_000);
+    assert_eq!(server.fake.extends()[0].change.ms(), 2_000);
 }
 
 /// A failure case: the node's answer, the status, the code, whether `softFail` applies,

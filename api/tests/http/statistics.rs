@@ -30,6 +30,7 @@ fn used(fake: &Fake, identity: &str, key: &str, count: u64) {
                     retry_attempts: 10,
                     ..AcquireParams::default()
                 },
+                outcome: None,
             };
             fake.events.statistics.count(&[(1, event)]);
         };
@@ -141,6 +142,7 @@ fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
         held_ms: None,
         details: None,
         asked: AcquireParams::default(),
+        outcome: None,
     };
     let last = LastEntry {
         log_index: at_ms,

@@ -42,6 +42,11 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     //    grant is found by the operation. A retry whose uuid was left out has another holder.
     crate::mutant!(DisconnectEndsRetriedGrant: if t.end_grant_of(resource, &attachment.holder) { return });
     crate::mutant!(UndeliveredGrantKept: return);
+    let member = t.state.locks.index.pool_grants.of_request(operation);
+    if let Some(member) = &member {
+        t.expire_due_request(member, operation);
+    }
+    let resource = member.as_ref().unwrap_or(resource);
     let lock = t.state.locks.get(resource);
     if let Some((grant, sole)) = lock.and_then(|lock| lock.grants.released_by(operation)) {
         let token = grant.fencing_token;

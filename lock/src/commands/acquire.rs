@@ -4,13 +4,14 @@ use super::attach::attach;
 use super::classify::{Case, classify};
 use super::idempotency::{authorize, look_up};
 use super::request::{Progress, Request};
+use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::{Acquire, Description, LockMode};
 use crate::ids::OpId;
 use crate::limits::{CLAIMS_PER_SESSION_MAX, HOLDING_BYTES, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
 use crate::lock_event::{LockChange, LockUse};
 use crate::metering::Bill;
 use crate::names::Resource;
-use crate::outcome::{Granted, Limit, Outcome, Refusal};
+use crate::outcome::{Granted, Limit, Missing, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
@@ -26,7 +27,7 @@ pub(super) fn run(
     acquire: &mut Acquire,
     progress: Progress,
 ) -> Result<Outcome, Refusal> {
-    acquire.claim.clamp();
+    acquire.claim.clamp(t.state.cluster_version());
     acquire.window_ms = acquire.window_ms.min(WINDOW_MS_MAX);
     acquire.retry_attempts = acquire.retry_attempts.min(RETRY_ATTEMPTS_MAX);
 
@@ -36,6 +37,9 @@ pub(super) fn run(
         t.expire_due(acquire.caller, key, &acquire.holder);
     }
     let caller = authorize(t, acquire.caller, &acquire.claim.keys)?;
+    if acquire.claim.is_lasting() && !caller.may_hold {
+        return Err(Refusal::Forbidden(Missing::Hold));
+    }
     let resource = Resource {
         identity: caller.identity.clone(),
         key: acquire.claim.keys.first().clone(),
@@ -47,7 +51,7 @@ pub(super) fn run(
     prepare(t, &resource, acquire)?;
     let mut bill = Bill {
         licence: caller.licence,
-        key_count: acquire.claim.keys.count(),
+        key_count: acquire.claim.granted_count(),
         paid: progress.attempts,
     };
     let slot = match lookup {
@@ -100,7 +104,8 @@ pub(super) fn run(
             downgrades,
         } => confirm(t, &request, granted, downgrades),
         Case::AlreadyWaits => attach(t, &request, false),
-        Case::Free => grant(t, &request),
+        Case::Free => grant(t, &request, &request.resource),
+        Case::FreeMember(member) => grant(t, &request, &member),
         Case::Busy { queue_len } => wait(t, &request, queue_len),
     });
 
@@ -165,7 +170,8 @@ fn confirm(
     granted: Granted,
     downgrades: bool,
 ) -> Result<Outcome, Refusal> {
-    let resource = &request.resource;
+    let member = t.state.granted_member(&request.resource, &granted.holder);
+    let resource = member.as_ref().unwrap_or(&request.resource);
     let acquire = request.acquire;
     t.state
         .accounts
@@ -182,23 +188,32 @@ fn confirm(
     t.state.locks.keep_on_disconnect(resource, &granted.holder);
     if downgrades {
         let origin = Origin::new(acquire.caller, t.now_ms());
-        t.state.locks.downgrade(resource, origin);
+        let keeps_delay = t.state.cluster_version() >= CLUSTER_VERSION_3;
+        crate::mutant!(DowngradeDropsDelay: let keeps_delay = false);
+        t.state.locks.downgrade(resource, origin, keeps_delay);
         let subject = Subject::holder(&granted.holder, LockMode::Shared, None);
         let change = LockChange::Downgraded(granted.fencing_token);
         t.state.note(resource, subject, change);
         t.grant_next(resource, None);
     }
-    Ok(Outcome::Granted(granted))
+    Ok(Outcome::of_grant(
+        granted,
+        member.as_ref().map(|member| &member.key),
+    ))
 }
 
-fn grant(t: &mut Transition<'_>, request: &Request<'_>) -> Result<Outcome, Refusal> {
-    let resource = &request.resource;
+/// Grants a request at once. `resource` is its first lock, or the chosen member of its pool.
+fn grant(
+    t: &mut Transition<'_>,
+    request: &Request<'_>,
+    resource: &Resource,
+) -> Result<Outcome, Refusal> {
     let (lease_ms, description) = admit(t.state, request)?;
     let limit = t.state.locks.grant_limit(resource, &request.acquire.claim);
-    begin(t, request, limit, &description)?;
+    begin(t, request, resource, limit, &description)?;
     let waiter = request.waiter(t, lease_ms);
     let grant = t.grant(resource, &waiter, None, Some(request.operation));
-    Ok(grant.answer.map_or(Outcome::Stale, Outcome::Granted))
+    Ok(grant.answer.unwrap_or(Outcome::Stale))
 }
 
 /// Adds a request to the wait queue, or refuses the request if its wait timeout is 0.
@@ -220,7 +235,7 @@ fn wait(
         return Err(request.refuse(t));
     }
     let limit = t.state.locks.waiter_limit(resource, queue_len, claim);
-    begin(t, request, limit, &description)?;
+    begin(t, request, resource, limit, &description)?;
     t.join(resource, waiter);
     Ok(Outcome::Queued)
 }
@@ -252,10 +267,10 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
 fn begin(
     t: &mut Transition<'_>,
     request: &Request<'_>,
+    resource: &Resource,
     exceeded: Option<Limit>,
     description: &Description,
 ) -> Result<(), Refusal> {
-    let resource = &request.resource;
     let acquire = request.acquire;
     let descriptions = &mut t.state.descriptions;
     let too_large = || descriptions.limit(resource, description);
@@ -287,14 +302,20 @@ fn replay(
             return Ok(Outcome::Stale);
         }
     };
+    let member = t.state.granted_member(resource, &holder);
+    let resource = member.as_ref().unwrap_or(resource);
     let left_ms = t.state.left_ms(resource, fencing_token);
     let expires_in_ms = left_ms.ok_or(Refusal::GrantEnded { attempts })?;
     t.state.locks.keep_on_disconnect(resource, &holder);
-    Ok(Outcome::Granted(Granted {
+    let granted = Granted {
         holder,
         fencing_token,
         expires_in_ms,
         waited_ms: progress.waited_ms,
         attempts,
-    }))
+    };
+    Ok(Outcome::of_grant(
+        granted,
+        member.as_ref().map(|member| &member.key),
+    ))
 }

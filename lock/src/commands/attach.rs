@@ -24,7 +24,8 @@ pub(super) fn attach(
         // An open idempotency record has its waiter: see `LockTable`.
         return Ok(Outcome::Stale);
     };
-    let is_free = locks.is_open_for(&request.resource, waiter);
+    let free = locks.open_for(&request.resource, waiter);
+    let is_free = free.is_some();
     let ticket = waiter.ticket;
     let key_count = waiter.key_count();
 
@@ -68,10 +69,8 @@ pub(super) fn attach(
     });
 
     // 4. If the lock is free, it can be granted now that a client is connected.
-    if is_free && let Some(granted) = t.grant_next(&request.resource, Some(request.operation)) {
-        return Ok(Outcome::Granted(granted));
-    }
-    Ok(Outcome::Queued)
+    let granted = free.and_then(|free| t.grant_next(&free, Some(request.operation)));
+    Ok(granted.unwrap_or(Outcome::Queued))
 }
 
 /// Gives a queue entry the lease, timeout and retry count of a new request. Keeps its quota usage.

@@ -2,9 +2,10 @@
 
 use super::request::Request;
 use crate::claim::LockMode;
+use crate::names::Resource;
 use crate::outcome::{Granted, Refusal};
 use crate::state::State;
-use crate::state::locks::grant::Grant;
+use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::lock::Lock;
 
 pub(super) enum Case {
@@ -15,6 +16,8 @@ pub(super) enum Case {
     AlreadyWaits,
     /// Every key can be granted now.
     Free,
+    /// This member of the pool can be granted now.
+    FreeMember(Resource),
     /// A key is held, or reserved for an earlier waiter. `queue_len` is the longest queue's length.
     Busy { queue_len: usize },
 }
@@ -24,6 +27,11 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     let resource = &request.resource;
     let holder = &request.acquire.holder;
     let claim = &request.acquire.claim;
+    if let Some(member) = state.granted_member(resource, holder) {
+        crate::mutant!(PoolRetryTakesSecondMember: if let Some(free) = free_member(state, request) { return Ok(free) });
+        let (lock, grant) = state.held_by(&member, holder)?;
+        return already_holds(state, request, lock, grant);
+    }
     if state.has_other_keys(resource, holder, &claim.keys) {
         return Err(Refusal::UuidInUse);
     }
@@ -55,11 +63,20 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
         is_free &= is_this_free;
         queue_len = queue_len.max(len);
     }
-    Ok(if is_free {
-        Case::Free
+    let free = if claim.is_pool {
+        free_member(state, request)
     } else {
-        Case::Busy { queue_len }
-    })
+        is_free.then_some(Case::Free)
+    };
+    Ok(free.unwrap_or(Case::Busy { queue_len }))
+}
+
+fn free_member(state: &State, request: &Request<'_>) -> Option<Case> {
+    let locks = &state.locks;
+    let pool = request.acquire.claim.pool()?;
+    locks
+        .choose_member(&request.resource, pool, locks.next_ticket())
+        .map(Case::FreeMember)
 }
 
 fn already_holds(
@@ -75,7 +92,9 @@ fn already_holds(
         (current, wanted) if current == wanted && held.lock_delay_ms == claim.lock_delay_ms => {
             false
         }
-        (LockMode::Exclusive, LockMode::Shared) => true,
+        // A downgraded grant has kept its lock delay, which no shared request can name.
+        (LockMode::Shared, LockMode::Shared) => false,
+        (LockMode::Exclusive, LockMode::Shared) if !grant.is_long() => true,
         // Two holders that both upgrade would wait for each other.
         (LockMode::Shared, LockMode::Exclusive) => return Err(Refusal::WouldDeadlock),
         _ => return Err(Refusal::UuidInUse),
@@ -83,7 +102,7 @@ fn already_holds(
     let granted = Granted {
         holder: grant.holder.clone(),
         fencing_token: grant.fencing_token,
-        expires_in_ms: state.end_ms(lock, grant) - state.now_ms,
+        expires_in_ms: remaining_ms(state.end_ms(lock, grant), state.now_ms),
         waited_ms: request.progress.waited_ms,
         attempts: request.progress.attempts.max(request.bill.attempts(0)),
     };

@@ -1,14 +1,16 @@
-//! Extends a lease.
+//! Extends a lease, or sets its remaining time.
 
 use super::idempotency::{HolderRequest, run_once};
-use crate::command::Extend;
-use crate::limits::LEASE_MS_MAX;
+use crate::cluster_version::CLUSTER_VERSION_3;
+use crate::command::{Extend, LeaseChange, LockMode};
+use crate::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
-use crate::outcome::{Outcome, Refusal};
+use crate::outcome::{Missing, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::Subject;
 use crate::state::dedup::record::Answer;
+use crate::state::locks::grant::remaining_ms;
 use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, extend: &mut Extend) -> Result<Outcome, Refusal> {
@@ -19,16 +21,22 @@ pub(super) fn run(t: &mut Transition<'_>, extend: &mut Extend) -> Result<Outcome
         keys: &extend.keys,
         holder: &extend.holder,
     };
-    run_once(t, &request, extend.idempotency.take(), |t, resource| {
-        extend_lease(t, resource, request.holder, extend.extend_by_ms)
-    })
+    run_once(
+        t,
+        &request,
+        extend.idempotency.take(),
+        |t, resource, caller| {
+            extend_lease(t, resource, request.holder, extend.change, caller.may_hold)
+        },
+    )
 }
 
 fn extend_lease(
     t: &mut Transition<'_>,
     resource: &Resource,
     holder: &Holder,
-    by_ms: u64,
+    change: LeaseChange,
+    may_hold: bool,
 ) -> Result<(Outcome, Answer), Refusal> {
     let now_ms = t.now_ms();
     let (lock, grant) = match t.state.held_by(resource, holder) {
@@ -39,17 +47,22 @@ fn extend_lease(
         }
     };
     let (fencing_token, before_ms) = (grant.fencing_token, grant.expires_at_ms);
-    let options = lock.grants.options_of(fencing_token);
+    let options = lock.grants.options_of(fencing_token).clone();
     if options.session.is_some() {
         return Err(Refusal::SessionLock);
     }
-    let expires_at_ms = before_ms.saturating_add(by_ms);
-    if expires_at_ms - now_ms > LEASE_MS_MAX {
-        let left_ms = before_ms - now_ms;
-        return Err(Refusal::ExtendPastLimit { left_ms });
-    }
+    let can_be_long =
+        options.mode == LockMode::Exclusive && t.state.cluster_version() >= CLUSTER_VERSION_3;
+    let left_ms = new_left_ms(
+        remaining_ms(before_ms, now_ms),
+        change,
+        can_be_long,
+        may_hold,
+    )?;
+    let expires_at_ms = now_ms.saturating_add(left_ms);
     if let Some((latest_ms, writer)) = lock.latest_end_ms(grant, now_ms)
         && expires_at_ms > latest_ms
+        && expires_at_ms >= before_ms
     {
         return Err(Refusal::MaxHold {
             left_ms: before_ms - now_ms,
@@ -57,22 +70,47 @@ fn extend_lease(
             writer,
         });
     }
-    let left_ms = expires_at_ms - now_ms;
-    let (delay_ms, mode, keys) = (options.lock_delay_ms, options.mode, options.keys.clone());
+    let keys = options.keys.as_ref();
     t.state
         .locks
         .extend(resource, holder, expires_at_ms, now_ms);
-    t.state
-        .hold_off
-        .note_lease(now_ms, left_ms.saturating_add(delay_ms));
+    t.state.hold_off.note_grant(now_ms, left_ms, &options);
     let change = LockChange::Extended(fencing_token);
-    let subject = Subject::holder(holder, mode, keys.as_ref());
-    t.state.note(&resource.lead(keys.as_ref()), subject, change);
+    let subject = Subject::holder(holder, options.mode, keys);
+    t.state.note(&resource.lead(keys), subject, change);
     let outcome = Outcome::Extended {
         fencing_token,
         expires_in_ms: left_ms,
     };
     Ok((outcome, Answer::Extended { fencing_token }))
+}
+
+/// Returns the remaining time of a lease that has `left_ms`, after `change`.
+fn new_left_ms(
+    left_ms: u64,
+    change: LeaseChange,
+    can_be_long: bool,
+    may_hold: bool,
+) -> Result<u64, Refusal> {
+    let past_limit = Refusal::ExtendPastLimit { left_ms };
+    let new_ms = match change {
+        LeaseChange::Add(_) if left_ms == NO_EXPIRY => return Ok(NO_EXPIRY),
+        // A sum that overflows is too long, and not a lease without expiry.
+        LeaseChange::Add(ms) => left_ms.saturating_add(ms).min(NO_EXPIRY - 1),
+        LeaseChange::Set(ms) => ms.max(1),
+    };
+    if new_ms <= LEASE_MS_MAX {
+        return Ok(new_ms);
+    }
+    if !can_be_long || (new_ms > LONG_LEASE_MS_MAX && new_ms != NO_EXPIRY) {
+        return Err(past_limit);
+    }
+    match change {
+        _ if may_hold => Ok(new_ms),
+        // The refusal that such an API key has always got.
+        LeaseChange::Add(_) => Err(past_limit),
+        LeaseChange::Set(_) => Err(Refusal::Forbidden(Missing::Hold)),
+    }
 }
 
 /// Seeded bug: extends an expired lease that is still stored.
@@ -82,8 +120,11 @@ fn extend_expired(t: &mut Transition<'_>, extend: &Extend) -> Option<Outcome> {
     let lock = t.state.locks.get(&resource)?;
     let grant = lock.grants.of(&extend.holder)?;
     // The new end counts from now, as for a lease that has not expired.
-    let late_ms = t.now_ms().checked_sub(grant.expires_at_ms);
-    let by_ms = late_ms.filter(|ms| *ms > 0)? + extend.extend_by_ms;
-    let extended = extend_lease(t, &resource, &extend.holder, by_ms);
+    let now_ms = t.now_ms();
+    grant.is_expired(now_ms).then_some(())?;
+    t.state
+        .locks
+        .extend(&resource, &extend.holder, now_ms, now_ms);
+    let extended = extend_lease(t, &resource, &extend.holder, extend.change, false);
     extended.ok().map(|(outcome, _)| outcome)
 }

@@ -85,14 +85,21 @@ pub(super) fn run_once(
     t: &mut Transition<'_>,
     request: &HolderRequest<'_>,
     idempotency: Option<Idempotency>,
-    run: impl FnOnce(&mut Transition<'_>, &Resource) -> Result<(Outcome, Answer), Refusal>,
+    run: impl FnOnce(&mut Transition<'_>, &Resource, &Caller) -> Result<(Outcome, Answer), Refusal>,
 ) -> Result<Outcome, Refusal> {
     let key = request.keys.first();
     t.expire_due(request.caller, key, request.holder);
     let caller = authorize(t, request.caller, request.keys)?;
     let identity = caller.identity.clone();
     let key = key.clone();
-    let resource = Resource { identity, key };
+    let mut resource = Resource { identity, key };
+    // A client that cancels a request for a pool may not know its member.
+    if request.kind == OperationKind::Release
+        && let Some(member) = t.state.granted_member(&resource, request.holder)
+    {
+        caller.check_key(&member.key)?;
+        resource = member;
+    }
     if caller.prefix.is_some() {
         // One key is enough to name a multi-key claim.
         caller.check_keys(t.state.keys_of(&resource, request.holder))?;
@@ -105,7 +112,7 @@ pub(super) fn run_once(
         {
             return Err(Refusal::NotOwner);
         }
-        run(t, &resource)
+        run(t, &resource, &caller)
     };
     let slot = match lookup {
         Lookup::New(slot) => slot,

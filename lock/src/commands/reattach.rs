@@ -27,10 +27,10 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
         return;
     };
     // 2. If a limit is reached, it stays detached, and is answered when the wait ends.
-    let is_free = state.locks.is_open_for(resource, waiter);
+    let free = state.locks.open_for(resource, waiter);
     if state.cluster.is_removed(operation.node)
         || waiter.attached.len() >= ATTACHMENTS_PER_WAITER_MAX
-        || (is_free
+        || (free.is_some()
             && state
                 .locks
                 .lease_limit(resource, waiter.key_count())
@@ -43,7 +43,7 @@ pub(super) fn run(t: &mut Transition<'_>, attachment: &Attachment) {
     request.generation = state.node_records.generation(operation.node);
     t.attach_request(resource, ticket, request, |_| {});
     // 4. A free lock had no waiter with a connected client. Now it has one.
-    if is_free {
-        t.grant_next(resource, None);
+    if let Some(free) = &free {
+        t.grant_next(free, None);
     }
 }

@@ -2,16 +2,18 @@
 
 use super::idempotency::{HolderRequest, run_once};
 use crate::command::Release;
-use crate::limits::LEASE_MS_MAX;
+use crate::job_outcome::JobOutcome;
+use crate::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX};
 use crate::lock_event::LockChange;
 use crate::names::{Holder, Resource};
 use crate::outcome::{HeldReason, Outcome, Refusal};
 use crate::request::OperationKind;
+use crate::state::Subject;
 use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outcome, Refusal> {
-    let after_ms = release.after_ms.min(LEASE_MS_MAX);
+    let after_ms = release.after_ms.min(LONG_LEASE_MS_MAX);
     crate::mutant!(AfterIgnored: let after_ms = 0);
     let request = HolderRequest {
         kind: OperationKind::Release,
@@ -19,8 +21,14 @@ pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outco
         keys: &release.keys,
         holder: &release.holder,
     };
-    run_once(t, &request, release.idempotency.take(), |t, resource| {
-        release_lock(t, resource, request.holder, after_ms)?;
+    run_once(t, &request, release.idempotency.take(), |t, resource, _| {
+        release_lock(
+            t,
+            resource,
+            request.holder,
+            after_ms,
+            release.outcome.as_ref(),
+        )?;
         Ok((Outcome::Released, Answer::Released))
     })
 }
@@ -30,22 +38,38 @@ fn release_lock(
     resource: &Resource,
     holder: &Holder,
     after_ms: u64,
+    outcome: Option<&JobOutcome>,
 ) -> Result<(), Refusal> {
     crate::mutant!(ReleaseOfAnothersLock: if t.end_any_grant(resource) { return Ok(()) });
-    match t.state.held_by(resource, holder) {
+    let first_event = t.state.lock_events.len();
+    let change = match t.state.held_by(resource, holder) {
         Ok((lock, grant)) if after_ms > 0 => {
             let lead = resource.lead(lock.grants.keys()).into_owned();
             let (anonymous, now_ms) = (Holder::released(grant.fencing_token), t.now_ms());
+            let options = lock.grants.options_of(grant.fencing_token).clone();
+            let after_ms = if grant.is_long() {
+                after_ms
+            } else {
+                after_ms.min(LEASE_MS_MAX)
+            };
+            let change = LockChange::ReleaseDeferred(grant.fencing_token);
+            let subject = Subject {
+                held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
+                ..Subject::holder(holder, options.mode, options.keys.as_ref())
+            };
+            t.state.note(&lead, subject, change);
             let descriptions = &mut t.state.descriptions;
             if let Some(description) = descriptions.get(&lead, holder).cloned() {
                 descriptions.remove(&lead, holder);
                 descriptions.add(&lead, &anonymous, &description);
             }
             t.state.locks.release_after(&lead, holder, after_ms, now_ms);
+            change
         }
         Ok((_, grant)) => {
             let token = grant.fencing_token;
             t.end_grant(resource, token, LockChange::Released);
+            LockChange::Released(token)
         }
         Err(refusal) => {
             let lock = t.state.locks.get(resource);
@@ -55,7 +79,12 @@ fn release_lock(
                 return Err(refusal);
             };
             t.refuse_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
+            return Ok(());
         }
+    };
+    let events = t.state.lock_events[first_event..].iter_mut();
+    for event in events.take_while(|event| event.change == change) {
+        event.outcome = outcome.cloned();
     }
     Ok(())
 }

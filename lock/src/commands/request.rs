@@ -86,7 +86,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn of(resume: &Resume) -> Self {
         let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
-        let key_count = resume.acquire.claim.keys.count();
+        let key_count = resume.acquire.claim.granted_count();
         Self {
             waited_ms: resume.waited_ms.min(window_ms),
             attempts: (resume.attempts).clamp(key_count, key_count * (1 + RETRY_ATTEMPTS_MAX)),

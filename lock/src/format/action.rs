@@ -12,8 +12,10 @@ use crate::claim::{Claim, ClaimOptions, Lifetime};
 use crate::cluster_version::{
     CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3, ClusterVersion,
 };
-use crate::command::{Acquire, Action, Extend, Initialize, Release, Resume};
+use crate::command::{Acquire, Action, Extend, Initialize, LeaseChange, Release, Resume};
 use crate::key_set::{KeySet, LockKeys};
+use crate::key_terms::Permission;
+use crate::limits::LEASE_MS_MAX;
 use crate::session::{SessionCommand, SessionStep};
 
 /// The tuple length passed to serde: at least the field count of any action. Not written to disk.
@@ -67,6 +69,7 @@ enum Tag {
     LogOut,
     ExtendWithList,
     ReleaseWithList,
+    IssueApiKey,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -91,9 +94,14 @@ impl Action {
         if let Some(needed) = list_version {
             return needed;
         }
+        if self.needs_long_locks() {
+            return CLUSTER_VERSION_3;
+        }
         let needs_version_2 = match self {
             Self::Initialize(initial) => return initial.cluster_version.max(CLUSTER_VERSION_2),
-            Self::RewindDate(_) | Self::LogOut(..) => return CLUSTER_VERSION_3,
+            Self::RewindDate(_) | Self::LogOut(..) | Self::IssueApiKey { .. } => {
+                return CLUSTER_VERSION_3;
+            }
             Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
                 !acquire.claim.is_plain()
             }
@@ -122,6 +130,20 @@ impl Action {
             CLUSTER_VERSION_1
         }
     }
+
+    /// Returns `true` if an older layout can hold the action, but older rules would misread a value.
+    fn needs_long_locks(&self) -> bool {
+        match self {
+            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
+                acquire.claim.is_lasting() || acquire.claim.max_hold_ms > Some(LEASE_MS_MAX)
+            }
+            Self::Release(release) => release.after_ms > LEASE_MS_MAX,
+            Self::CreateApiKey {
+                terms: Some(terms), ..
+            } => terms.permissions.allow(Permission::Hold),
+            _ => false,
+        }
+    }
 }
 
 impl Serialize for Action {
@@ -134,7 +156,7 @@ impl Serialize for Action {
             }
             Self::Extend(e) => {
                 let key = e.keys.first();
-                let fields = (e.caller, key, &e.holder, e.extend_by_ms, &e.idempotency);
+                let fields = (e.caller, key, &e.holder, e.change.ms(), &e.idempotency);
                 match e.keys.set() {
                     _ if e.list_version().is_some() => {
                         (Tag::ExtendWithList, fields, e.list()).serialize(s)
@@ -161,6 +183,11 @@ impl Serialize for Action {
                 None => (Tag::CreateApiKey, licence, hash).serialize(s),
                 Some(terms) => (Tag::CreateLimitedKey, licence, hash, terms).serialize(s),
             },
+            Self::IssueApiKey {
+                licence,
+                hash,
+                terms,
+            } => (Tag::IssueApiKey, licence, hash, terms).serialize(s),
             Self::Session(command) => write_session(s, command),
             Self::Expire => Tag::Expire.serialize(s),
             Self::EndHoldOff => Tag::EndHoldOff.serialize(s),
@@ -294,6 +321,11 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 hash: next(f)?,
                 terms: next_if(matches!(tag, Tag::CreateLimitedKey), f)?,
             },
+            Tag::IssueApiKey => Action::IssueApiKey {
+                licence: next(f)?,
+                hash: next(f)?,
+                terms: next(f)?,
+            },
             Tag::Session => Action::Session(Box::new(read_session(f)?)),
             Tag::Expire => Action::Expire,
             Tag::EndHoldOff => Action::EndHoldOff,
@@ -405,7 +437,12 @@ fn read_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> 
     let (description, options): (_, ClaimOptions) = next(f)?;
     let plain = read_plain_acquire(f)?;
     let claim = Claim {
-        keys: options.keys.map_or(plain.claim.keys, LockKeys::MultiKey),
+        is_pool: options.pool.is_some(),
+        is_hold: options.is_hold,
+        keys: options
+            .keys
+            .or(options.pool)
+            .map_or(plain.claim.keys, LockKeys::MultiKey),
         mode: options.mode,
         lifetime: options
             .session
@@ -423,7 +460,7 @@ fn read_extend<'de, A: SeqAccess<'de>>(set: Option<KeySet>, f: &mut A) -> Result
         caller: next(f)?,
         keys: LockKeys::new(next(f)?, set),
         holder: next(f)?,
-        extend_by_ms: next(f)?,
+        change: LeaseChange::Add(next(f)?),
         idempotency: next(f)?,
     })
 }
@@ -439,6 +476,7 @@ fn read_release<'de, A: SeqAccess<'de>>(
         keys: LockKeys::new(next(f)?, set),
         holder: next(f)?,
         after_ms,
+        outcome: None,
         idempotency: next(f)?,
     })
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::Options;
 use crate::claim::ClaimOptions;
-use crate::cluster_version::ClusterVersion;
+use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
 use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
@@ -25,25 +25,48 @@ type FullLock<G, W, O> = (StoredGrants<G, O>, Vec<(W, Option<O>)>);
 pub(super) enum StoredGrants<G, O> {
     None,
     One(G, Option<Origin>),
-    Many {
-        /// Each grant with its origin, its options, and its requested lease in ms.
-        holders: Vec<(G, Option<Origin>, O, u64)>,
-        phase_below: u64,
-        fence_from: u64,
-    },
+    Many(StoredHolders<G, O>),
     Delayed(u64, u64),
+    /// From cluster version 3: readers, and the lock delay of a downgraded grant that has expired.
+    ManyDelayed(StoredHolders<G, O>, (u64, u64)),
+}
+
+/// The stored form of [`Holders`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredHolders<G, O> {
+    /// Each grant with its origin, its options, and its requested lease in ms.
+    holders: Vec<(G, Option<Origin>, O, u64)>,
+    phase_below: u64,
+    fence_from: u64,
+}
+
+impl StoredHolders<Grant, ClaimOptions> {
+    fn into_grants(self, delay: Option<(u64, u64)>) -> Grants {
+        let all = self
+            .holders
+            .into_iter()
+            .map(|(grant, origin, options, lease_ms)| Holding {
+                grant: Grant { origin, ..grant },
+                options,
+                lease_ms,
+            });
+        let mut holders = Holders::new(all, self.phase_below, self.fence_from);
+        holders.delay = delay;
+        Grants::Many(Arc::new(holders))
+    }
 }
 
 impl Lock {
-    /// Returns the cluster version that the option lists of the grants and waiters need; `None` if
-    /// the lock is stored without such a list.
-    pub(super) fn list_version(&self) -> Option<ClusterVersion> {
+    /// Returns the cluster version that the lock needs; `None` if the layouts of version 2 hold it.
+    pub(super) fn newer_version(&self) -> Option<ClusterVersion> {
         let holders = self.grants.holders().into_iter().flat_map(Holders::iter);
         let granted = holders.map(|held| &held.options);
         let waiting = self.queue.iter().map(Waiter::options);
+        let delay = self.grants.holders().and_then(|holders| holders.delay);
         granted
             .chain(waiting)
             .filter_map(Options::list_version)
+            .chain(delay.map(|_| CLUSTER_VERSION_3))
             .max()
     }
 
@@ -73,14 +96,20 @@ impl Lock {
         let grants = match &self.grants {
             Grants::None => StoredGrants::None,
             Grants::One(grant) => StoredGrants::One(grant, grant.origin),
-            Grants::Many(holders) => StoredGrants::Many {
-                holders: holders
-                    .iter()
-                    .map(|held| (&held.grant, held.grant.origin, &held.options, held.lease_ms))
-                    .collect(),
-                phase_below: holders.phase_below,
-                fence_from: holders.fence_from,
-            },
+            Grants::Many(holders) => {
+                let stored = StoredHolders {
+                    holders: holders
+                        .iter()
+                        .map(|held| (&held.grant, held.grant.origin, &held.options, held.lease_ms))
+                        .collect(),
+                    phase_below: holders.phase_below,
+                    fence_from: holders.fence_from,
+                };
+                match holders.delay {
+                    None => StoredGrants::Many(stored),
+                    Some(delay) => StoredGrants::ManyDelayed(stored, delay),
+                }
+            }
             Grants::Delayed(until_ms, token) => StoredGrants::Delayed(*until_ms, *token),
         };
         let waiters = self.queue.iter();
@@ -91,20 +120,8 @@ impl Lock {
     pub(super) fn from_full((grants, waiters): FullLock<Grant, Waiter, ClaimOptions>) -> Self {
         let grants = match grants {
             StoredGrants::One(grant, origin) => Grants::One(Grant { origin, ..grant }),
-            StoredGrants::Many {
-                holders,
-                phase_below,
-                fence_from,
-            } => {
-                let all = holders
-                    .into_iter()
-                    .map(|(grant, origin, options, lease_ms)| Holding {
-                        grant: Grant { origin, ..grant },
-                        options,
-                        lease_ms,
-                    });
-                Grants::Many(Arc::new(Holders::new(all, phase_below, fence_from)))
-            }
+            StoredGrants::Many(stored) => stored.into_grants(None),
+            StoredGrants::ManyDelayed(stored, delay) => stored.into_grants(Some(delay)),
             StoredGrants::Delayed(until_ms, token) if !crate::mutant!(DelayLostOverSnapshot) => {
                 Grants::Delayed(until_ms, token)
             }
@@ -194,6 +211,8 @@ mod tests {
             lock_delay_ms: many,
             session: Some(SessionId([0xff; 16])),
             keys: Some(keys),
+            pool: None,
+            is_hold: true,
         };
         let grant = Grant {
             holder,

@@ -9,8 +9,7 @@
 //!   peers, so an option has no length by which it could be skipped.
 //!
 //! Like every layout, the list is written only if no older layout can hold the value. So the bytes
-//! of a value do not depend on when it was written, and checkpoint digests stay comparable. Every
-//! option so far also has a field in the fixed layouts of cluster version 2.
+//! of a value do not depend on when it was written, and checkpoint digests stay comparable.
 
 mod actions;
 mod claim;
@@ -23,8 +22,9 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::claim::LockMode;
-use crate::cluster_version::ClusterVersion;
+use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
 use crate::ids::SessionId;
+use crate::job_outcome::JobOutcome;
 use crate::key_set::KeySet;
 
 /// Maximum number of options in a list. It bounds the work of decoding a malformed list.
@@ -39,6 +39,11 @@ pub(super) enum TaggedOption {
     Session(SessionId),
     Keys(KeySet),
     ReleaseAfterMs(u64),
+    Pool(KeySet),
+    Hold,
+    /// The time of an extend is the new remaining time.
+    SetsLease,
+    Outcome(JobOutcome),
 }
 
 impl TaggedOption {
@@ -53,6 +58,9 @@ impl TaggedOption {
             | Self::Session(_)
             | Self::Keys(_)
             | Self::ReleaseAfterMs(_) => None,
+            Self::Pool(_) | Self::Hold | Self::SetsLease | Self::Outcome(_) => {
+                Some(CLUSTER_VERSION_3)
+            }
         }
     }
 }

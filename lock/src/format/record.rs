@@ -126,7 +126,7 @@ impl Record {
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => {
-                lock.list_version().unwrap_or(CLUSTER_VERSION_2)
+                lock.newer_version().unwrap_or(CLUSTER_VERSION_2)
             }
             Self::KeyTerms(_)
             | Self::Audit(_)

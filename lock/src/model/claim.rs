@@ -2,10 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
 use crate::description::Description;
 use crate::ids::SessionId;
 use crate::key_set::{KeySet, LockKeys};
-use crate::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX};
+use crate::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY, PERMITS_MAX};
 
 /// The mode in which a holder has a lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +63,8 @@ impl LockMode {
 pub enum Lifetime {
     /// The grant expires unless it is extended.
     Lease {
-        /// The lease duration in ms, counted from the grant: 1 to [`LEASE_MS_MAX`].
+        /// The lease duration in ms, counted from the grant: 1 to [`LEASE_MS_MAX`]. For a long lock,
+        /// up to [`LONG_LEASE_MS_MAX`], or [`NO_EXPIRY`].
         ms: u64,
     },
     /// The grant lasts as long as this session, and cannot be extended.
@@ -97,14 +99,19 @@ impl Lifetime {
 /// of range are clamped when the command is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// The keys, which are granted together or not at all.
+    /// The keys. Unless they are a pool, they are granted together or not at all.
     pub keys: LockKeys,
+    /// True if exactly one of the keys is granted (`anyOf` in the API). Only for several keys.
+    pub is_pool: bool,
+    /// True if every API key with [`crate::key_terms::Permission::Hold`] may force-release the
+    /// grant. Only for an exclusive lease.
+    pub is_hold: bool,
     /// The lock mode. A request for several keys is always exclusive.
     pub mode: LockMode,
     /// The lifetime of the grant: a fixed lease, or as long as a session.
     pub lifetime: Lifetime,
     /// Maximum time for which the lock may be held, including all extensions, in ms. At least the
-    /// lease, and at most [`LEASE_MS_MAX`].
+    /// lease, and at most [`LONG_LEASE_MS_MAX`]. Not for a lease without expiry.
     pub max_hold_ms: Option<u64>,
     /// Time for which nobody gets the lock after the lease expires, in ms: up to
     /// [`LOCK_DELAY_MS_MAX`]. Only for exclusive single-key locks. A release has no delay.
@@ -119,6 +126,8 @@ impl Claim {
     pub fn exclusive(keys: impl Into<LockKeys>, lease_ms: u64) -> Self {
         Self {
             keys: keys.into(),
+            is_pool: false,
+            is_hold: false,
             mode: LockMode::Exclusive,
             lifetime: Lifetime::Lease { ms: lease_ms },
             max_hold_ms: None,
@@ -128,7 +137,7 @@ impl Claim {
     }
 
     /// Returns `true` if the request uses several keys, a non-exclusive mode, a session, a maximum
-    /// hold time or a lock delay. The owner label and metadata are ignored.
+    /// hold time or a lock delay, or is a hold. The owner label and metadata are ignored.
     #[inline]
     pub fn has_options(&self) -> bool {
         self.keys.set().is_some()
@@ -136,6 +145,7 @@ impl Claim {
             || self.lifetime.session().is_some()
             || self.max_hold_ms.is_some()
             || self.lock_delay_ms > 0
+            || self.is_hold
     }
 
     /// Returns `true` for an exclusive lease on one key, without further options, owner label or
@@ -145,23 +155,52 @@ impl Claim {
         !self.has_options() && self.description.is_empty()
     }
 
-    pub(crate) fn clamp(&mut self) {
-        let mut shortest_ms = 1;
-        if let Lifetime::Lease { ms } = &mut self.lifetime {
-            *ms = (*ms).clamp(1, LEASE_MS_MAX);
-            shortest_ms = *ms;
-        }
-        let is_multi_key = self.keys.set().is_some();
-        if is_multi_key {
+    /// Returns the members if the request is for any one key of a pool.
+    pub fn pool(&self) -> Option<&KeySet> {
+        self.keys.set().filter(|_| self.is_pool)
+    }
+
+    /// Returns the number of keys that a grant locks, and that each attempt is charged for.
+    pub fn granted_count(&self) -> u32 {
+        if self.is_pool { 1 } else { self.keys.count() }
+    }
+
+    /// Returns `true` for a hold or a long lock, which need [`crate::key_terms::Permission::Hold`].
+    pub fn is_lasting(&self) -> bool {
+        self.is_hold || self.lifetime.lease_ms() > LEASE_MS_MAX
+    }
+
+    pub(crate) fn clamp(&mut self, cluster_version: ClusterVersion) {
+        self.is_pool = self.pool().is_some();
+        if self.keys.set().is_some() {
             self.mode = LockMode::Exclusive;
         } else if let LockMode::Permits { permits, limit } = &mut self.mode {
             *limit = (*limit).clamp(1, PERMITS_MAX);
             *permits = (*permits).clamp(1, *limit);
         }
+        let is_exclusive = self.mode == LockMode::Exclusive;
+        self.is_hold &= is_exclusive && self.lifetime.session().is_none();
+        let longest_ms = longest_lease_ms(cluster_version);
+        let shortest_ms = match &mut self.lifetime {
+            Lifetime::Lease { ms: NO_EXPIRY } if is_exclusive && longest_ms > LEASE_MS_MAX => {
+                self.max_hold_ms = None;
+                NO_EXPIRY
+            }
+            Lifetime::Lease { ms } => {
+                let max_ms = if is_exclusive {
+                    longest_ms
+                } else {
+                    LEASE_MS_MAX
+                };
+                *ms = (*ms).clamp(1, max_ms);
+                *ms
+            }
+            Lifetime::Session(_) => 1,
+        };
         if let Some(ms) = &mut self.max_hold_ms {
-            *ms = (*ms).clamp(shortest_ms, LEASE_MS_MAX);
+            *ms = (*ms).clamp(shortest_ms, longest_ms);
         }
-        let has_delay = self.mode == LockMode::Exclusive && !is_multi_key;
+        let has_delay = is_exclusive && self.granted_count() == 1;
         let delay_ms_max = if has_delay { LOCK_DELAY_MS_MAX } else { 0 };
         self.lock_delay_ms = self.lock_delay_ms.min(delay_ms_max);
     }
@@ -172,13 +211,23 @@ impl Claim {
             max_hold_ms: self.max_hold_ms,
             lock_delay_ms: self.lock_delay_ms,
             session: self.lifetime.session(),
-            keys: self.keys.set().cloned(),
+            keys: self.keys.set().filter(|_| !self.is_pool).cloned(),
+            pool: self.pool().cloned(),
+            is_hold: self.is_hold,
         }
     }
 }
 
-/// The acquire options that a queue entry or a grant stores: mode, maximum hold time, lock delay,
-/// session, and the keys of a multi-key request.
+/// Returns the longest finite lease that any lock can have at a cluster version, in ms.
+pub(crate) fn longest_lease_ms(cluster_version: ClusterVersion) -> u64 {
+    if cluster_version < CLUSTER_VERSION_3 {
+        LEASE_MS_MAX
+    } else {
+        LONG_LEASE_MS_MAX
+    }
+}
+
+/// The acquire options that a queue entry or a grant stores.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClaimOptions {
     /// The lock mode. Changes only on a downgrade or when the semaphore's limit is changed.
@@ -186,7 +235,11 @@ pub(crate) struct ClaimOptions {
     pub(crate) max_hold_ms: Option<u64>,
     pub(crate) lock_delay_ms: u64,
     pub(crate) session: Option<SessionId>,
+    /// The keys of a multi-key request.
     pub(crate) keys: Option<KeySet>,
+    /// The members of a pool. The waiter is in the queue of each, and the grant locks one.
+    pub(crate) pool: Option<KeySet>,
+    pub(crate) is_hold: bool,
 }
 
 pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
@@ -195,12 +248,22 @@ pub(crate) static NO_OPTIONS: ClaimOptions = ClaimOptions {
     lock_delay_ms: 0,
     session: None,
     keys: None,
+    pool: None,
+    is_hold: false,
 };
 
 impl ClaimOptions {
-    /// Returns `true` if `claim` has the same keys, session and maximum hold time as these options.
+    /// Returns all keys of a multi-key request, or all members of a pool.
+    #[inline]
+    pub(crate) fn requested_keys(&self) -> Option<&KeySet> {
+        self.keys.as_ref().or(self.pool.as_ref())
+    }
+
+    /// Returns `true` if `claim` differs from these options at most in its mode and lock delay.
     pub(crate) fn has_scope_of(&self, claim: &Claim) -> bool {
-        self.keys.as_ref() == claim.keys.set()
+        self.requested_keys() == claim.keys.set()
+            && self.pool.is_some() == claim.is_pool
+            && self.is_hold == claim.is_hold
             && self.session == claim.lifetime.session()
             && self.max_hold_ms == claim.max_hold_ms
     }

@@ -11,6 +11,7 @@ pub use crate::client_operation::{ClientOperation, Settled};
 use crate::cluster_version::ClusterVersion;
 pub use crate::description::Description;
 pub use crate::ids::{AuditId, ClientId, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId};
+pub use crate::job_outcome::JobOutcome;
 pub use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::KeyTerms;
 use crate::licence::Period;
@@ -209,6 +210,15 @@ pub enum Action {
     RewindDate(u64),
     /// Ends a login to the console, so that every node refuses its cookie.
     LogOut(LoginGroup, Login),
+    /// Creates an API key under the licence with this id, for operators.
+    IssueApiKey {
+        /// The licence, which may be a built-in licence.
+        licence: LicenceId,
+        /// The hash of the new API key.
+        hash: KeyHash,
+        /// The permissions and restrictions of the key.
+        terms: KeyTerms,
+    },
 }
 
 impl Action {
@@ -250,6 +260,7 @@ impl Action {
             Action::NameMember { .. } => "name-member",
             Action::RewindDate(_) => "rewind-date",
             Action::LogOut(..) => "log-out",
+            Action::IssueApiKey { .. } => "issue-api-key",
         }
     }
 
@@ -305,10 +316,29 @@ pub struct Extend {
     pub keys: LockKeys,
     /// The id of the lock's holder (`uuid` in the API).
     pub holder: Holder,
-    /// Time added to the current expiry, in ms: 1 to [`crate::limits::LEASE_MS_MAX`].
-    pub extend_by_ms: u64,
+    /// The change to the remaining lease.
+    pub change: LeaseChange,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
+}
+
+/// The effect of an [`Extend`] on a lease. Only a long lock can end up with more than
+/// [`crate::limits::LEASE_MS_MAX`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeaseChange {
+    /// Adds this many ms to the current expiry. A lease without expiry stays as it is.
+    Add(u64),
+    /// Sets the remaining time to this many ms, at least 1, or to [`crate::limits::NO_EXPIRY`].
+    Set(u64),
+}
+
+impl LeaseChange {
+    /// Returns the time that is added or set, in ms.
+    pub fn ms(self) -> u64 {
+        match self {
+            Self::Add(ms) | Self::Set(ms) => ms,
+        }
+    }
 }
 
 /// A request to release a lock or cancel a wait.
@@ -316,13 +346,16 @@ pub struct Extend {
 pub struct Release {
     /// The id of the caller's API key, which determines the tenant namespace of the lock.
     pub caller: KeyId,
-    /// The lock to release. For a multi-key lock: either any one of its keys, or all of them.
+    /// The lock to release. For a multi-key lock: either any one of its keys, or all of them. For a
+    /// pool: any member.
     pub keys: LockKeys,
     /// The id of the holder or waiter (`uuid` in the API).
     pub holder: Holder,
     /// The delay before the released lock can be granted again, in ms; 0 frees it at once. At most
-    /// [`crate::limits::LEASE_MS_MAX`], and capped at the remaining lease.
+    /// [`crate::limits::LONG_LEASE_MS_MAX`], and capped at the remaining lease.
     pub after_ms: u64,
+    /// The result of the work under the lock, for its history.
+    pub outcome: Option<JobOutcome>,
     /// Identifies retries of this request; `None` disables deduplication.
     pub idempotency: Option<Idempotency>,
 }
@@ -331,7 +364,7 @@ pub struct Release {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForceRelease {
     /// The caller's API key, which needs the `force` permission and can affect only its own
-    /// tenant's locks. `None` for an operator.
+    /// tenant's locks. `None` for an operator. For a hold or a long lock, `hold` is enough.
     pub caller: Option<KeyId>,
     /// The lock.
     pub resource: Resource,

@@ -92,7 +92,9 @@ impl Resource {
         })
     }
 
-    pub(crate) fn with_key(&self, key: &Key) -> Self {
+    /// Returns the lock with `key` in the same tenant.
+    #[must_use]
+    pub fn with_key(&self, key: &Key) -> Self {
         Self {
             identity: self.identity.clone(),
             key: key.clone(),

@@ -14,6 +14,9 @@ pub enum Permission {
     Read,
     /// Force-release grants, evict waiters and set limits. Must be granted explicitly.
     Force,
+    /// Acquire holds and long locks, and force-release those of other clients. Must be granted
+    /// explicitly, except to the API keys from the node configuration.
+    Hold,
 }
 
 /// A set of [`Permission`]s.
@@ -21,8 +24,11 @@ pub enum Permission {
 pub struct Permissions(u8);
 
 impl Permissions {
-    /// The permissions of an unrestricted key: all except [`Permission::Force`].
+    /// The permissions of an unrestricted key: [`Permission::Acquire`] and [`Permission::Read`].
     pub const DEFAULT: Self = Self(0b11);
+    /// The permissions of a built-in licence's key without restrictions, such as the first API key:
+    /// the default ones, and [`Permission::Hold`].
+    pub const CONFIGURED: Self = Self(0b1011);
 
     /// Creates a set of exactly these permissions.
     pub fn of(permissions: impl IntoIterator<Item = Permission>) -> Self {
@@ -40,6 +46,7 @@ impl Permissions {
             Permission::Acquire => 0b01,
             Permission::Read => 0b10,
             Permission::Force => 0b100,
+            Permission::Hold => 0b1000,
         }
     }
 }
@@ -91,6 +98,7 @@ impl KeyTerms {
                 Permission::Acquire => Missing::Acquire,
                 Permission::Read => Missing::Read,
                 Permission::Force => Missing::Force,
+                Permission::Hold => Missing::Hold,
             }));
         }
         let prefix = self.prefix.as_ref().map_or("", Key::as_str);

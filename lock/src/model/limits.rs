@@ -14,8 +14,14 @@ pub const KEY_SET_BYTES_MAX: usize = 4_096;
 pub const SEVERAL_WINDOW_MS_MAX: u64 = 60_000;
 /// Maximum bytes in a holder's uuid or an idempotency key.
 pub const HOLDER_BYTES_MAX: usize = 128;
-/// Maximum lease, and maximum remaining lease after an extension, in ms (24 h).
+/// Maximum lease, and maximum remaining lease after an extension, in ms (24 h), except for a long
+/// lock.
 pub const LEASE_MS_MAX: u64 = 86_400_000;
+/// Maximum lease of a long lock, in ms (366 days). A long lock is exclusive, has no session, and
+/// needs [`crate::key_terms::Permission::Hold`].
+pub const LONG_LEASE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
+/// The lease, the remaining time and the expiry of a long lock that never expires.
+pub const NO_EXPIRY: u64 = u64::MAX;
 /// Maximum time that an acquire may wait, in ms (10 min).
 pub const WINDOW_MS_MAX: u64 = 600_000;
 /// Maximum `retryDelay` and `retryJitter` of a request, in ms.
@@ -72,6 +78,8 @@ pub const CLAIM_BYTES_MAX: usize = 2 << 30;
 pub const LEASE_BYTES: usize = 384;
 /// Bytes counted for each key of a grant with options, such as a session or a shared mode.
 pub const HOLDING_BYTES: usize = 1_536;
+/// Bytes counted for each member of the pool from which a grant was made, in addition to its key.
+pub const POOL_MEMBER_BYTES: usize = 256;
 /// Bytes of memory counted for each key of a waiter. A waiter counts for more than a grant, so
 /// granting a lock to a waiter never increases the total.
 pub const WAITER_BYTES: usize = 5_120;
@@ -156,6 +164,8 @@ pub const DESCRIPTION_BYTES_MAX: usize = 256 << 20;
 pub const DESCRIPTION_BYTES_PER_IDENTITY_MAX: usize = 64 << 20;
 /// Maximum bytes in the reason of a forced release.
 pub const REASON_BYTES_MAX: usize = 256;
+/// Maximum bytes in the message of a job's outcome.
+pub const OUTCOME_MESSAGE_BYTES_MAX: usize = 256;
 /// Maximum time for which a forced release is reported to the former holder, in ms (10 min).
 pub const FORCED_RELEASE_MS: u64 = 600_000;
 /// Maximum forced releases that are stored so that they can be reported to the former holders.

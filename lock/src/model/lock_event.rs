@@ -2,6 +2,7 @@
 
 use crate::claim::LockMode;
 use crate::description::Description;
+pub use crate::job_outcome::JobOutcome;
 use crate::names::Resource;
 use crate::outcome::{HeldReason, RevokeReason};
 
@@ -21,14 +22,18 @@ pub struct LockEvent {
     pub details: Option<Box<(Description, LockMode)>>,
     /// The acquire's parameters. All zero if the event does not concern an acquire request.
     pub asked: AcquireParams,
+    /// The outcome that a release reported. Only on [`LockChange::Released`] and
+    /// [`LockChange::ReleaseDeferred`].
+    pub outcome: Option<JobOutcome>,
 }
 
 /// The parameters of an acquire, for statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct AcquireParams {
     /// The cluster time in ms at which the wait began, or at which the lock was granted at once.
     pub since_ms: u64,
-    /// The lease in ms; 0 if the lock lasts as long as a session.
+    /// The lease in ms, saturating; 0 if the lock lasts as long as a session.
     pub lease_ms: u32,
     /// The maximum wait in ms. If several requests share one queue entry, the wait is measured from
     /// the creation of the entry until the newest request times out.
@@ -39,8 +44,12 @@ pub struct AcquireParams {
     pub fifo: bool,
     /// True if others can hold the lock at the same time.
     pub is_shared: bool,
-    /// True for a multi-key request.
+    /// True for a multi-key request or a pool.
     pub is_several: bool,
+    /// True if the request is for any one member of a pool.
+    pub is_pool: bool,
+    /// True for a hold: see [`crate::claim::Claim::is_hold`].
+    pub is_hold: bool,
     /// A hash of the owner label (or of the holder id if there is no label), used to recognise a
     /// client's retries. Hashes computed on different nodes cannot be compared.
     pub caller: u32,
@@ -87,6 +96,9 @@ pub enum LockChange {
     LimitChanged(u32),
     /// A request changed neither the holders nor the queue. Used only for statistics.
     Used(LockUse),
+    /// The grant with this fencing token was released with a delay, after which it ends as
+    /// `Released`. Used only for the history.
+    ReleaseDeferred(u64),
 }
 
 /// A request that changed neither the holders nor the queue of a lock.
@@ -109,6 +121,8 @@ pub enum WaitEnd {
     SessionEnded,
     /// The semaphore's limit was lowered below the requested permits.
     LimitLowered,
+    /// The request was for a pool, and got another member.
+    OtherMember,
 }
 
 /// The reason why a session ended.

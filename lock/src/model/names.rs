@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::collections::{HashKey, ShardKey};
 use crate::limits::{
     AUDIT_TEXT_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
-    LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
+    LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX,
+    REASON_BYTES_MAX,
 };
 
 mod error;
@@ -143,6 +144,14 @@ name!(
     Reason,
     Reason,
     |text| (1..=REASON_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
+);
+
+name!(
+    /// The message of a job's outcome: 1 to 256 bytes of UTF-8, no control characters.
+    OutcomeMessage,
+    OutcomeMessage,
+    |text| (1..=OUTCOME_MESSAGE_BYTES_MAX).contains(&text.len())
+        && !text.chars().any(char::is_control)
 );
 
 name!(

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{AuditId, KeyId, LicenceId, NodeId, OpId, SessionId};
-use crate::names::{Holder, Owner, Reason, Resource};
+use crate::names::{Holder, Key, Owner, Reason, Resource};
 
 /// The outcome of a command, and the index of the log entry that produced it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub enum Outcome {
     Extended {
         /// The fencing token of the grant. The token does not change.
         fencing_token: u64,
-        /// The remaining lease as of this log entry, in ms.
+        /// The remaining lease as of this log entry, in ms, or [`crate::limits::NO_EXPIRY`].
         expires_in_ms: u64,
     },
     /// The lock was released, or the client's wait was cancelled.
@@ -69,6 +69,26 @@ pub enum Outcome {
         /// The session's remaining time to live as of this log entry, in ms.
         expires_in_ms: u64,
     },
+    /// The client holds this member of the pool that it requested.
+    GrantedMember(Granted, Key),
+}
+
+impl Outcome {
+    /// Returns the outcome of a successful acquire. `member` is the granted key of a pool.
+    pub fn of_grant(granted: Granted, member: Option<&Key>) -> Self {
+        match member {
+            Some(member) => Self::GrantedMember(granted, member.clone()),
+            None => Self::Granted(granted),
+        }
+    }
+
+    /// Returns the grant if this is the outcome of a successful acquire.
+    pub fn granted(&self) -> Option<&Granted> {
+        match self {
+            Self::Granted(granted) | Self::GrantedMember(granted, _) => Some(granted),
+            _ => None,
+        }
+    }
 }
 
 /// A successful acquire.
@@ -78,7 +98,7 @@ pub struct Granted {
     pub holder: Holder,
     /// The fencing token, higher than all earlier tokens.
     pub fencing_token: u64,
-    /// The remaining lease as of this log entry, in ms.
+    /// The remaining lease as of this log entry, in ms, or [`crate::limits::NO_EXPIRY`].
     pub expires_in_ms: u64,
     /// The time that this request waited, in ms; 0 if the client already held the lock.
     pub waited_ms: u64,
@@ -103,7 +123,8 @@ pub enum Refusal {
     NotOwner,
     /// The lock is not held.
     LockNotFound,
-    /// The extension would leave a lease longer than [`crate::limits::LEASE_MS_MAX`].
+    /// The extension would leave a lease longer than [`crate::limits::LEASE_MS_MAX`], or than
+    /// [`crate::limits::LONG_LEASE_MS_MAX`] if the lock may be a long lock.
     ExtendPastLimit {
         /// The remaining lease, in ms.
         left_ms: u64,
@@ -214,6 +235,8 @@ pub enum Missing {
     Prefix,
     /// The permission to force-release grants, evict waiters and set limits.
     Force,
+    /// The permission for holds and long locks.
+    Hold,
 }
 
 /// The reason why a membership or version change was refused.

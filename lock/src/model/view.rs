@@ -79,7 +79,8 @@ pub struct LockView {
 pub struct GrantView {
     /// The fencing token of the grant.
     pub fencing_token: u64,
-    /// The remaining lease in ms, as of the last applied log entry.
+    /// The remaining lease in ms, as of the last applied log entry, or
+    /// [`crate::limits::NO_EXPIRY`].
     pub expires_in_ms: u64,
     /// True if the request required strict FIFO order.
     pub fifo: bool,
@@ -89,6 +90,8 @@ pub struct GrantView {
     pub mode: LockMode,
     /// All keys of a multi-key request; `None` for a single key.
     pub keys: Option<KeySet>,
+    /// All members, if the request was for a pool.
+    pub pool: Option<KeySet>,
     /// The time since the grant, in ms; `None` if it was made below cluster version 2.
     pub held_ms: Option<u64>,
     /// The API key that acquired the lock; `None` if it did so below cluster version 2.
@@ -96,6 +99,8 @@ pub struct GrantView {
     /// True if the holder has released the lock with a delay. The lock becomes free after
     /// `expires_in_ms`.
     pub is_released: bool,
+    /// True for a hold: see [`crate::claim::Claim::is_hold`].
+    pub is_hold: bool,
 }
 
 /// A client that waits for a lock, as shown in listings. Omits its uuid.
@@ -113,6 +118,8 @@ pub struct WaiterView {
     pub mode: LockMode,
     /// All keys of a multi-key request; `None` for a single key.
     pub keys: Option<KeySet>,
+    /// All members, if the request was for a pool.
+    pub pool: Option<KeySet>,
     /// True if the waiter's client is connected. A disconnected waiter is skipped, and soon
     /// removed.
     pub connected: bool,

@@ -45,17 +45,21 @@ pub(crate) struct Caller {
     /// The prefix that every lock key of this API key must have, if any.
     pub(crate) prefix: Option<Key>,
     pub(crate) has_quota: bool,
+    pub(crate) may_hold: bool,
 }
 
 impl Caller {
     #[inline]
     pub(crate) fn check_keys(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
-        match (&self.prefix, keys) {
-            (Some(prefix), Some(keys))
-                if !keys
-                    .iter()
-                    .all(|key| key.as_str().starts_with(prefix.as_str())) =>
-            {
+        let keys = keys.filter(|_| self.prefix.is_some());
+        keys.map_or(Ok(()), |keys| {
+            keys.iter().try_for_each(|key| self.check_key(key))
+        })
+    }
+
+    pub(crate) fn check_key(&self, key: &Key) -> Result<(), Refusal> {
+        match &self.prefix {
+            Some(prefix) if !key.as_str().starts_with(prefix.as_str()) => {
                 Err(Refusal::Forbidden(Missing::Prefix))
             }
             _ => Ok(()),
@@ -125,6 +129,8 @@ impl Accounts {
             return Err(Refusal::LicenceInactive);
         }
         let mut prefix = None;
+        // See `Permissions::CONFIGURED`.
+        let mut may_hold = licence.key.is_none();
         if known.has_terms
             && let Some(terms) = self.key_terms.get(&key)
         {
@@ -133,14 +139,18 @@ impl Accounts {
             }
             terms.check(permission, lock.map(Key::as_str))?;
             prefix.clone_from(&terms.prefix);
+            may_hold = terms.permissions.allow(Permission::Hold);
         } else if permission == Permission::Force {
             return Err(Refusal::Forbidden(Missing::Force));
+        } else if permission == Permission::Hold && !may_hold {
+            return Err(Refusal::Forbidden(Missing::Hold));
         }
         let caller = Caller {
             licence: known.licence,
             identity: licence.identity.clone(),
             prefix,
             has_quota: licence.limit.is_some(),
+            may_hold,
         };
         Ok((caller, known.used_ms))
     }

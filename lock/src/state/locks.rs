@@ -25,12 +25,15 @@ mod invariants;
 pub(crate) mod lock;
 pub(crate) mod multi_key;
 pub(crate) mod pinned_limits;
+mod pool_grants;
+mod pools;
 pub(crate) mod queue;
 mod usage;
 pub(crate) mod waiter;
 
 pub(crate) use index::{Due, LockQueue};
 use index::{Index, Indexed};
+use pool_grants::PoolGrant;
 use usage::Usage;
 
 /// Records that a session's grant has started or stopped blocking a connected waiter. Only the
@@ -124,11 +127,12 @@ impl Locks {
         self.next_ticket - 1
     }
 
-    /// Grants a waiter all the keys that it requested. Returns `true` if the next waiter can be
-    /// granted as well.
+    /// Grants a waiter `resource`, and the other keys of a multi-key request. Returns `true` if the
+    /// next waiter can be granted as well.
     pub(crate) fn grant(&mut self, resource: &Resource, grant: Grant, waiter: &Waiter) -> bool {
-        self.index.multi_key += usize::from(waiter.keys().is_some());
-        for other in resource.others(waiter.keys()) {
+        let keys = waiter.granted_keys();
+        self.index.multi_key += usize::from(keys.is_some());
+        for other in resource.others(keys) {
             self.grant_one(&other, grant.clone(), waiter);
         }
         self.grant_one(resource, grant, waiter)
@@ -155,9 +159,16 @@ impl Locks {
 
     /// Converts an exclusive grant to a shared grant. If the grant does not record its API key and
     /// grant time, takes them from `origin`.
-    pub(crate) fn downgrade(&mut self, resource: &Resource, origin: Option<Origin>) {
+    pub(crate) fn downgrade(
+        &mut self,
+        resource: &Resource,
+        origin: Option<Origin>,
+        keeps_delay: bool,
+    ) {
         let next_ticket = self.next_ticket;
-        self.change(resource, |lock| lock.grants.downgrade(origin, next_ticket));
+        self.change(resource, |lock| {
+            lock.grants.downgrade(origin, next_ticket, keeps_delay)
+        });
     }
 
     /// Releases a lock with a delay: transfers the grant to a placeholder holder, and shortens its
@@ -185,19 +196,21 @@ impl Locks {
 
     /// Removes the grant with fencing token `token` from all its `keys`; `resource` is the first
     /// key. Returns the grant's holder, mode and [`Origin`], or `None` if there is no such grant.
-    /// `expired_ms` is the current cluster time if the lease expired, and otherwise `None`.
     pub(crate) fn end_grant(
         &mut self,
         resource: &Resource,
         keys: Option<&KeySet>,
         token: u64,
-        expired_ms: Option<u64>,
+        is_expired: bool,
+        now_ms: u64,
     ) -> Option<(Holder, LockMode, Option<Origin>)> {
         self.index.multi_key -= usize::from(keys.is_some());
         for other in resource.others(keys) {
-            self.change(&other, |lock| lock.grants.remove(token, expired_ms));
+            self.change(&other, |lock| lock.grants.remove(token, is_expired, now_ms));
         }
-        self.change(resource, |lock| lock.grants.remove(token, expired_ms))
+        self.change(resource, |lock| {
+            lock.grants.remove(token, is_expired, now_ms)
+        })
     }
 
     /// Sets a lease's expiry. An extension proves that the client received the grant, so a
@@ -307,7 +320,16 @@ impl Locks {
                 let lock = SharedLock::make_mut(lock);
                 let before = Indexed::of(lock, resource);
                 (sessions[0], usage[0]) = (lock.contended_session(), Usage::of(lock, resource));
+                let pool_before = PoolGrant::of(lock);
                 let changed = change(lock);
+                let pool_after = PoolGrant::of(lock);
+                if pool_before.is_some() || pool_after.is_some() {
+                    self.index.pool_grants.change(
+                        stored,
+                        pool_before.as_ref(),
+                        pool_after.as_ref(),
+                    );
+                }
                 let after = Indexed::of(lock, resource);
                 (sessions[1], usage[1]) = (lock.contended_session(), Usage::of(lock, resource));
                 ((changed, before, after, stored.clone()), !lock.is_empty())
@@ -346,7 +368,7 @@ impl Locks {
 }
 
 pub(crate) fn length(lease_ms: u64) -> u32 {
-    u32::try_from(lease_ms).expect("a lease is at most LEASE_MS_MAX")
+    u32::try_from(lease_ms).unwrap_or(u32::MAX)
 }
 
 #[cfg(evermind_mutants)]

@@ -24,6 +24,9 @@ impl LockTable {
             Outcome::Granted(granted) if shows_terms(claim, granted) => {
                 details.terms = self.grant_terms(resource, granted.fencing_token);
             }
+            Outcome::GrantedMember(granted, member) if shows_terms(claim, granted) => {
+                details.terms = self.grant_terms(&resource.with_key(member), granted.fencing_token);
+            }
             Outcome::Refused(Refusal::LockHeld {
                 current: Some(current),
                 ..

@@ -8,7 +8,7 @@ use super::Frozen;
 use crate::claim::LockMode;
 use crate::description::{ClaimId, Description};
 use crate::names::{Holder, IdentityId, Key, Resource};
-use crate::state::locks::grant::{Grant, Origin};
+use crate::state::locks::grant::{Grant, Origin, remaining_ms};
 use crate::state::locks::lock::Lock;
 use crate::state::sessions::end_ms;
 use crate::view::{GrantView, LockView, LocksPage, PageSize, shown_bytes};
@@ -24,14 +24,16 @@ pub(super) fn view(
 ) -> Option<LockView> {
     let show = |grant: &Grant| GrantView {
         fencing_token: grant.fencing_token,
-        expires_in_ms: end_ms(grant) - now_ms,
+        expires_in_ms: remaining_ms(end_ms(grant), now_ms),
         fifo: grant.fifo,
         description: describe(&grant.holder).unwrap_or_default(),
         mode: lock.grants.options_of(grant.fencing_token).mode,
         keys: lock.grants.keys().cloned(),
+        pool: lock.grants.pool().cloned(),
         held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
         api_key: grant.origin.map(Origin::api_key),
         is_released: grant.holder.is_released(),
+        is_hold: lock.grants.options_of(grant.fencing_token).is_hold,
     };
     let (mut grants, mut holders, mut permits) = (Vec::new(), 0, 0);
     for grant in lock.grants.iter().filter(|grant| end_ms(grant) >= now_ms) {
@@ -51,9 +53,11 @@ pub(super) fn view(
             description: Description::default(),
             mode: LockMode::Exclusive,
             keys: None,
+            pool: None,
             held_ms: None,
             api_key: None,
             is_released: false,
+            is_hold: false,
         });
     }
     (!grants.is_empty()).then(|| LockView {
@@ -141,7 +145,11 @@ impl Frozen {
                 break;
             }
             for grant in &view.grants {
-                let keys = grant.keys.as_ref().filter(|_| size.shows_keys);
+                let keys = grant
+                    .keys
+                    .as_ref()
+                    .or(grant.pool.as_ref())
+                    .filter(|_| size.shows_keys);
                 bytes += view.key.as_str().len() + shown_bytes(&grant.description, keys);
             }
             page.locks.push(view);

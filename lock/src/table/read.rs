@@ -12,7 +12,7 @@ use crate::logout::{Login, LoginGroup};
 use crate::member::{Member, Role};
 use crate::names::{Holder, IdentityId, NodeName, Resource};
 use crate::outcome::{Granted, Refusal};
-use crate::state::locks::grant::Grant;
+use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::waiter::Waiter;
 use crate::view::{GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes};
 
@@ -206,7 +206,10 @@ impl LockTable {
             && bytes < PAGE_BYTES
             && let Some(waiter) = waiting.next().map(view)
         {
-            bytes += shown_bytes(&waiter.description, waiter.keys.as_ref());
+            bytes += shown_bytes(
+                &waiter.description,
+                waiter.keys.as_ref().or(waiter.pool.as_ref()),
+            );
             waiters.push(waiter);
         }
         let last = waiters.last().map(|waiter| waiter.ticket);
@@ -227,7 +230,7 @@ impl LockTable {
     pub fn reservation(&self, resource: &Resource) -> Option<WaiterView> {
         let lock = self.state.locks.get(resource)?;
         let first = lock.queue.at(lock.queue.first_attached()?)?;
-        let is_reserved = first.keys().is_some() && self.state.shown(lock).is_none();
+        let is_reserved = first.granted_keys().is_some() && self.state.shown(lock).is_none();
         is_reserved.then(|| self.waiter_view(resource, first))
     }
 
@@ -240,7 +243,8 @@ impl LockTable {
             waited_ms: self.now_ms().saturating_sub(waiter.joined_ms),
             fifo: waiter.fifo,
             mode: waiter.mode(),
-            keys: waiter.keys().cloned(),
+            keys: waiter.granted_keys().cloned(),
+            pool: waiter.pool().cloned(),
             connected: !waiter.attached.is_empty(),
         }
     }
@@ -331,7 +335,8 @@ impl LockTable {
         self.state.attachments.nodes()
     }
 
-    /// Returns whether an acquire request is waiting, disconnected, granted or finished.
+    /// Returns whether an acquire request is waiting, disconnected, granted or finished. For a
+    /// pool, only the granted member shows the grant.
     pub fn attachment(
         &self,
         operation: OpId,
@@ -361,7 +366,7 @@ impl LockTable {
             Some((grant, end_ms)) => AttachmentState::Holds(Granted {
                 holder: grant.holder.clone(),
                 fencing_token: grant.fencing_token,
-                expires_in_ms: end_ms - now_ms,
+                expires_in_ms: remaining_ms(end_ms, now_ms),
                 waited_ms: 0,
                 attempts: grant.attempts.into(),
             }),

@@ -71,12 +71,13 @@ impl Transition<'_> {
     pub(crate) fn expire_due_holder(&mut self, resource: &Resource, holder: &Holder) {
         // The holder's own grant first: a shared lock may have more expired grants than the cleanup
         // budget allows.
-        let lock = self.state.locks.get(resource);
-        if let Some(lock) = lock
+        let member = self.state.granted_member(resource, holder);
+        let held = member.as_ref().unwrap_or(resource);
+        if let Some(lock) = self.state.locks.get(held)
             && let Some(own) = lock.grants.of(holder)
             && self.state.end_ms(lock, own) < self.now_ms()
         {
-            self.clean_grant(resource, own.fencing_token);
+            self.clean_grant(held, own.fencing_token);
         }
         self.expire_due_lock(resource, |t| t.expire_due_wait_of(resource, holder));
     }

@@ -6,7 +6,7 @@ use super::Transition;
 use crate::claim::LockMode;
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::lock_event::{AcquireParams, LockChange};
+use crate::lock_event::{AcquireParams, LockChange, WaitEnd};
 use crate::names::Resource;
 use crate::outcome::{Granted, HeldReason, Outcome};
 use crate::state::Subject;
@@ -19,7 +19,7 @@ use crate::state::sessions::SessionClaim;
 
 pub(crate) struct NewGrant {
     /// The response for the acquire in the log entry being applied, if that acquire got the grant.
-    pub(crate) answer: Option<Granted>,
+    pub(crate) answer: Option<Outcome>,
     /// True if the next waiter can be granted as well.
     admits_next: bool,
 }
@@ -38,10 +38,10 @@ impl Transition<'_> {
         self.spend_keys(keys.map_or(1, KeySet::count));
         let change = ended(fencing_token);
         let is_expired = matches!(change, LockChange::Expired(_));
-        let expired_ms = is_expired.then_some(self.state.now_ms);
+        let pool_size = self.state.locks.pool_size(resource);
         let session = self.session_of(resource, fencing_token);
         let locks = &mut self.state.locks;
-        let removed = locks.end_grant(resource, keys, fencing_token, expired_ms);
+        let removed = locks.end_grant(resource, keys, fencing_token, is_expired, self.state.now_ms);
         if let Some((holder, mode, origin)) = removed {
             if let Some(session) = session {
                 let claim = SessionClaim::grant(resource, fencing_token, mode);
@@ -57,6 +57,8 @@ impl Transition<'_> {
                 None => drop(self.grant_next(resource, None)),
                 Some(keys) => self.grant_each(resource, keys),
             }
+            // Charged last, so that a large pool does not postpone the hand-off.
+            self.spend_keys(pool_size);
         } else if self.state.locks.end_delay(resource, fencing_token) {
             let change = LockChange::DelayEnded(fencing_token);
             self.state
@@ -116,11 +118,12 @@ impl Transition<'_> {
         &mut self,
         resource: &Resource,
         answering: Option<OpId>,
-    ) -> Option<Granted> {
+    ) -> Option<Outcome> {
         let mut answer = None;
         while self.budget > 0
             && let Some(ticket) = self.state.locks.get(resource).and_then(Lock::grantable)
         {
+            crate::mutant!(PoolWaitsForFirstMember: if self.state.locks.get(resource)?.is_later_member(resource, ticket) { break });
             let lead = self.state.locks.lead_of_wait(resource, ticket);
             let resource = lead.as_ref().unwrap_or(resource);
             // 1. The wait may have expired since. Then remove its expired parts, and choose again.
@@ -129,7 +132,8 @@ impl Transition<'_> {
                 continue;
             }
             // 2. Grant it, unless it waits for other keys too.
-            if !self.state.locks.is_ready(resource, ticket) {
+            let member = lead.as_ref().and_then(|lead| self.member_for(lead, ticket));
+            if member.is_none() && !self.state.locks.is_ready(resource, ticket) {
                 if !self.has_missed_its_window(resource, ticket) {
                     break;
                 }
@@ -144,7 +148,10 @@ impl Transition<'_> {
             let budget = self.budget;
             self.spend_keys(waiter.key_count());
             crate::mutant!(HandOffGrantsTwo: self.wake_second(resource));
-            let grant = self.grant(resource, &waiter, Some(ticket), answering);
+            let grant = match &member {
+                Some(member) => self.grant_member(resource, member, &waiter, answering),
+                None => self.grant(resource, &waiter, Some(ticket), answering),
+            };
             answer = answer.or(grant.answer);
             if waiter.mode() == LockMode::Shared && self.free_readers > 0 {
                 self.free_readers -= 1;
@@ -156,6 +163,29 @@ impl Transition<'_> {
             }
         }
         answer
+    }
+
+    /// Returns the member that a waiter gets now, if it waits for a pool.
+    fn member_for(&self, lead: &Resource, ticket: u64) -> Option<Resource> {
+        let locks = &self.state.locks;
+        locks.choose_member(lead, locks.waiter(lead, ticket)?.pool()?, ticket)
+    }
+
+    /// Grants a member of its pool to a waiter that has left the queues.
+    fn grant_member(
+        &mut self,
+        lead: &Resource,
+        member: &Resource,
+        waiter: &Waiter,
+        answering: Option<OpId>,
+    ) -> NewGrant {
+        self.state
+            .descriptions
+            .move_to(lead, member, &waiter.holder);
+        let grant = self.grant(member, waiter, Some(waiter.ticket), answering);
+        let change = LockChange::WaitEnded(waiter.ticket, WaitEnd::OtherMember);
+        self.state.note(member, Subject::waiter(waiter), change);
+        grant
     }
 
     /// Returns `true` if a wait has timed out while one of its keys is still held. Such a wait
@@ -172,7 +202,8 @@ impl Transition<'_> {
     }
 
     /// Grants a lock to a client that is not in the queue. The client's first attempt must already
-    /// be charged to the quota. If the client waited, `ticket` is the queue ticket that it had.
+    /// be charged to the quota. If the client waited, `ticket` is the queue ticket that it had. For a
+    /// pool, `resource` is the chosen member.
     pub(crate) fn grant(
         &mut self,
         resource: &Resource,
@@ -218,11 +249,14 @@ impl Transition<'_> {
         }
         let admits_next = self.state.locks.grant(resource, grant, waiter);
         let change = LockChange::Granted(fencing_token, ticket);
-        self.state.note(resource, Subject::waiter(waiter), change);
-        let delay_ms = waiter.options().lock_delay_ms;
+        let subject = Subject {
+            keys: waiter.granted_keys(),
+            ..Subject::waiter(waiter)
+        };
+        self.state.note(resource, subject, change);
         self.state
             .hold_off
-            .note_lease(now_ms, left_ms.saturating_add(delay_ms));
+            .note_grant(now_ms, left_ms, waiter.options());
         self.charge(waiter.bill(), attempts);
 
         // 3. Answer the requests. The entry's own is answered by its decision.
@@ -235,10 +269,11 @@ impl Transition<'_> {
                 waited_ms: now_ms - request.since_ms,
                 attempts,
             };
+            let granted = Outcome::of_grant(granted, waiter.pool().and(Some(&resource.key)));
             if answering == Some(request.operation) {
                 answer = Some(granted);
             } else {
-                self.end_wait(resource, request.operation, Outcome::Granted(granted));
+                self.end_wait(resource, request.operation, granted);
             }
         }
         for request in lost {

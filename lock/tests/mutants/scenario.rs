@@ -4,7 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, ClientId, ClientOperation, Command, Extend, Idempotency,
-    KeyHash, KeyId, LicenceId, NodeId, OpId, Operation, Release, RequestName, Settled, Stamp,
+    KeyHash, KeyId, LeaseChange, LicenceId, NodeId, OpId, Operation, Release, RequestName, Settled,
+    Stamp,
 };
 use evermind_lock::mutant::{self, Mutant};
 use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, Resource};
@@ -125,7 +126,7 @@ impl Scenario {
             caller: KeyId(1),
             keys: key().into(),
             holder: uuid(holder),
-            extend_by_ms: LEASE_MS,
+            change: LeaseChange::Add(LEASE_MS),
             idempotency: name.map(idempotency),
         }))
     }
@@ -137,6 +138,7 @@ impl Scenario {
             holder: uuid(holder),
             idempotency: None,
             after_ms: 0,
+            outcome: None,
         }))
     }
 
@@ -162,6 +164,7 @@ impl Scenario {
             holder: uuid(holder),
             idempotency: Some(operation),
             after_ms: 0,
+            outcome: None,
         }));
     }
 

@@ -3,15 +3,17 @@
 use evermind_lock::audit::AuditEntry;
 use evermind_lock::command::{
     Acquire, Action, AddMember, AuditId, ChangeMember, Claim, CloseSession, CreateLicence,
-    Description, EvictWaiter, Extend, ForceRelease, KeyId, LicenceId, Lifetime, LockKeys, LockMode,
-    MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep, SetLimit, UpdateLicence,
+    Description, EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId,
+    Lifetime, LockKeys, LockMode, MemberReport, Release, Resume, SessionCommand, SessionId,
+    SessionStep, SetLimit, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
 use evermind_lock::logout::{Login, LoginGroup};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::{
-    AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, NodeName, Owner, Reason,
+    AuditText, IdentityId, Key, KeyName, LicenceName, Metadata, NodeName, OutcomeMessage, Owner,
+    Reason,
 };
 
 use crate::line::Line;
@@ -53,6 +55,8 @@ fn claim(line: &Line<'_>) -> Result<Claim, String> {
     let session = line.given("session")?.map(session);
     Ok(Claim {
         keys: keys(line)?,
+        is_pool: words.contains(&"any"),
+        is_hold: words.contains(&"as-hold"),
         mode,
         lifetime: Lifetime::new(line.option("lease", 10_000)?, session),
         max_hold_ms: line.given("hold")?,
@@ -161,7 +165,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             caller: line.caller()?,
             keys: keys(line)?,
             holder: line.holder(2)?,
-            extend_by_ms: line.number(3)?,
+            change: if line.words.contains(&"set") {
+                LeaseChange::Set(line.number(3)?)
+            } else {
+                LeaseChange::Add(line.number(3)?)
+            },
             idempotency: line.idempotency()?,
         }),
         "release" => Action::Release(Release {
@@ -169,6 +177,10 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             keys: keys(line)?,
             holder: line.holder(2)?,
             after_ms: line.option("after", 0)?,
+            outcome: line.options.get("failed").map(|message| JobOutcome {
+                is_success: false,
+                message: OutcomeMessage::new(message).ok(),
+            }),
             idempotency: line.idempotency()?,
         }),
         "abandon" => Action::Abandon(line.attachment()?),
@@ -253,6 +265,11 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             hash: line.hash(2)?,
             terms: Some(key_terms(line)?).filter(|_| name != "create-key"),
         },
+        "issue-key" => Action::IssueApiKey {
+            licence: LicenceId(line.number(1)?),
+            hash: line.hash(2)?,
+            terms: key_terms(line)?,
+        },
         "delete-key" => Action::DeleteApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,
@@ -296,6 +313,7 @@ fn key_terms(line: &Line<'_>) -> Result<KeyTerms, String> {
             None => Permissions::DEFAULT,
             Some(&"read") => Permissions::of([Permission::Read]),
             Some(&"force") => Permissions::of([Permission::Force]),
+            Some(&"hold") => Permissions::of([Permission::Hold]),
             Some(_) => Permissions::of([Permission::Acquire]),
         },
     })

@@ -24,7 +24,7 @@ fn acquire(log: &mut Log, owner: &str, keys: &str, options: &str) {
     }
     words.extend((!options.is_empty()).then(|| options.to_owned()));
     let outcome = log.run(&words.join(" "));
-    let is_taken = matches!(outcome, Outcome::Granted(_) | Outcome::Queued);
+    let is_taken = outcome.granted().is_some() || outcome == Outcome::Queued;
     assert!(is_taken, "{words:?}: {outcome:?}");
 }
 
@@ -85,6 +85,13 @@ fn sessions_that_wait_for_each_other_are_a_deadlock() {
         ),
         // A free lock is reserved for a multi-key request.
         ("s1 a; m a,b; s1 b", "s1>b>m m>a>s1"),
+        // Every member of a pool is stuck.
+        ("s1 a; s1 c; s2 b; s1 b; s2 a,c any", "s2>a>s1 s1>b>s2"),
+        // The wait for a pool can end, but the writer ahead of it cannot.
+        (
+            "s1 a shared; s2 b; s1 b; w a; x c; p a,c any; s2 a shared",
+            "s2>a>w w>a>s1 s1>b>s2",
+        ),
         // The lease frees 1 permit, which is not enough.
         (
             "s1 p permits=2; x p permits=1; s2 b; s1 b; s2 p permits=2",
@@ -112,6 +119,7 @@ fn a_wait_that_can_end_is_no_deadlock() {
         "x a; s2 b; x b; s2 a",
         "s1 a shared; s2 b; s1 b; s2 a shared",
         "s1 p permits=2; x p permits=1; s2 b; s1 b; s2 p permits=1",
+        "s1 a; x c; s2 b; s1 b; s2 a,c any",
         // Several tasks share a session.
         "s1 a; s1 a",
         "s1 a; s1 a,b; s1 b",

@@ -125,6 +125,9 @@ impl Line<'_> {
 }
 
 pub(crate) fn number(text: &str) -> Result<u64, String> {
+    if text == "infinite" {
+        return Ok(evermind_lock::limits::NO_EXPIRY);
+    }
     text.parse().map_err(|_| format!("not a number: {text}"))
 }
 

@@ -323,7 +323,14 @@ fn event_text(event: &LockEvent) -> String {
     } = event;
     let held = event.held_ms.map(|ms| format!(" after {ms} ms"));
     let held = held.unwrap_or_default();
-    format!("@{at_ms} {}: {change:?}{mode}{owner}{held}", resource.key)
+    let outcome = event
+        .outcome
+        .as_ref()
+        .map_or_else(String::new, |outcome| format!(" {outcome:?}"));
+    format!(
+        "@{at_ms} {}: {change:?}{mode}{owner}{held}{outcome}",
+        resource.key
+    )
 }
 
 fn logout_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
@@ -337,6 +344,8 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
         ", description: Description { owner: None, metadata: None }",
         ", mode: Exclusive",
         ", keys: None",
+        ", pool: None",
+        ", is_hold: false",
         ", held_ms: None, api_key: None",
         ", is_released: false",
         ", fence_from: None",

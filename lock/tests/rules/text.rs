@@ -39,6 +39,10 @@ pub(crate) fn outcome_text(outcome: &Outcome) -> String {
             granted.waited_ms,
             granted.attempts
         ),
+        Outcome::GrantedMember(granted, member) => format!(
+            "{member} {}",
+            outcome_text(&Outcome::Granted(granted.clone()))
+        ),
         Outcome::Extended {
             fencing_token,
             expires_in_ms,

@@ -90,6 +90,7 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
     let is_routine = matches!(
         entry.decision.outcome,
         Outcome::Granted(_)
+            | Outcome::GrantedMember(..)
             | Outcome::Extended { .. }
             | Outcome::Released
             | Outcome::SessionOpen { .. }

@@ -46,13 +46,16 @@ impl LockEventLog {
     }
 
     /// Moves `events` (pairs of Raft log index and event, up to index `upto`) into the event log,
-    /// and wakes their subscribers. Skips [`LockChange::Used`] events, which only feed statistics.
+    /// and wakes their subscribers. Skips the events that only feed statistics or the history.
     pub fn append(&self, events: &mut Vec<(u64, LockEvent)>, upto: u64) {
         let mut state = self.0.lock();
         let state = &mut *state;
         let mut last = EventPosition::after_entry(state.upto);
         for (log_index, event) in events.drain(..) {
-            if matches!(event.change, LockChange::Used(_)) {
+            if matches!(
+                event.change,
+                LockChange::Used(_) | LockChange::ReleaseDeferred(_)
+            ) {
                 continue;
             }
             let count = if last.log_index == log_index {

@@ -412,6 +412,7 @@ fn sample_commands() -> Vec<evermind_lock::command::Command> {
         holder,
         after_ms: 0,
         idempotency: None,
+        outcome: None,
     });
     let actions = [acquire, release, Action::Expire];
     actions.map(|action| Command { operation, action }).into()

@@ -117,6 +117,8 @@ impl World {
             fifo: false,
             is_shared: false,
             is_several: false,
+            is_pool: false,
+            is_hold: false,
             caller: 0,
         };
         let world = Self {

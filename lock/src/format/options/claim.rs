@@ -19,6 +19,8 @@ impl Options for ClaimOptions {
             lock_delay_ms,
             session,
             keys,
+            pool,
+            is_hold,
         } = self;
         if *mode != LockMode::Exclusive {
             visit(TaggedOption::Mode(*mode));
@@ -35,6 +37,12 @@ impl Options for ClaimOptions {
         if let Some(keys) = keys {
             visit(TaggedOption::Keys(keys.clone()));
         }
+        if let Some(pool) = pool {
+            visit(TaggedOption::Pool(pool.clone()));
+        }
+        if *is_hold {
+            visit(TaggedOption::Hold);
+        }
     }
 
     fn set_option(&mut self, option: &TaggedOption) {
@@ -44,7 +52,11 @@ impl Options for ClaimOptions {
             TaggedOption::LockDelayMs(ms) => self.lock_delay_ms = *ms,
             TaggedOption::Session(id) => self.session = Some(*id),
             TaggedOption::Keys(keys) => self.keys = Some(keys.clone()),
-            TaggedOption::ReleaseAfterMs(_) => {}
+            TaggedOption::Pool(pool) => self.pool = self.keys.is_none().then(|| pool.clone()),
+            TaggedOption::Hold => self.is_hold = true,
+            TaggedOption::ReleaseAfterMs(_)
+            | TaggedOption::SetsLease
+            | TaggedOption::Outcome(_) => {}
         }
     }
 }
@@ -109,6 +121,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
             lock_delay_ms: next(f)?,
             session: next(f)?,
             keys: next(f)?,
+            ..NO_OPTIONS.clone()
         })
     }
 }

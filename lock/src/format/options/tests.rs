@@ -56,7 +56,7 @@ fn a_list_that_is_not_canonical_is_refused() {
 
 #[test]
 fn an_unknown_tag_is_refused() {
-    let error = decode(&list(&[&[6, 1]])).unwrap_err();
+    let error = decode(&list(&[&[200, 1]])).unwrap_err();
     assert!(error.contains("variant index"), "{error}");
 }
 

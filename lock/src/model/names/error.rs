@@ -3,7 +3,7 @@
 use crate::limits::{
     AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
     KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX,
-    NODE_NAME_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
+    NODE_NAME_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
 };
 
 /// An invalid name. The message states the allowed format.
@@ -44,6 +44,9 @@ pub enum NameError {
     /// A reason is 1 to 256 bytes of UTF-8 without control characters.
     #[error("must be 1 to {REASON_BYTES_MAX} bytes of UTF-8 without control characters")]
     Reason,
+    /// The message of a job's outcome is 1 to 256 bytes of UTF-8 without control characters.
+    #[error("must be 1 to {OUTCOME_MESSAGE_BYTES_MAX} bytes of UTF-8 without control characters")]
+    OutcomeMessage,
     /// A node's name is a DNS name or an IP address of up to 253 bytes.
     #[error(
         "must be a DNS name or an IP address of up to {NODE_NAME_BYTES_MAX} bytes, without a port"

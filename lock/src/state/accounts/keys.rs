@@ -48,6 +48,21 @@ impl Accounts {
         wall_ms: u64,
     ) -> Result<KeyId, Refusal> {
         let licence = self.active_by_key(licence, wall_ms)?;
+        self.issue_key(licence, hash, terms, wall_ms)
+    }
+
+    /// Creates an API key under the licence with this id.
+    pub(crate) fn issue_key(
+        &mut self,
+        licence: LicenceId,
+        hash: KeyHash,
+        terms: Option<KeyTerms>,
+        wall_ms: u64,
+    ) -> Result<KeyId, Refusal> {
+        self.licences
+            .get(&licence)
+            .ok_or(Refusal::LicenceNotFound)?;
+        self.check_active(licence, wall_ms)?;
         let own = self.index.keys_of.get(&licence).map_or(0, Vec::len);
         let has_share = has_room(own, self.api_keys.len(), 1, API_KEYS_MAX);
         if !has_share && self.api_keys.get(&hash).is_none() {

@@ -55,6 +55,7 @@ impl Answer {
             self,
             Answer::Refused(
                 Refusal::Unauthorized
+                    | Refusal::Forbidden(_)
                     | Refusal::LicenceInactive
                     | Refusal::QuotaExceeded { .. }
                     | Refusal::LimitReached(_)

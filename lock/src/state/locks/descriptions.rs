@@ -81,6 +81,19 @@ impl Descriptions {
             .change(&resource.identity, old.bytes(resource), 0);
     }
 
+    /// Moves a description to another key. Drops it if that key is longer and a limit is reached.
+    pub(crate) fn move_to(&mut self, from: &Resource, to: &Resource, holder: &Holder) {
+        let Some(description) = self.get(from, holder).cloned() else {
+            return;
+        };
+        self.remove(from, holder);
+        if description.bytes(to) <= description.bytes(from)
+            || self.limit(to, &description).is_none()
+        {
+            self.add(to, holder, &description);
+        }
+    }
+
     pub(crate) fn is_index_true(&self) -> bool {
         bytes(&self.records) == self.bytes
     }

@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::ids::{KeyId, NodeId, OpId};
+use crate::limits::{LEASE_MS_MAX, NO_EXPIRY};
 use crate::names::Holder;
 use crate::request::RequestId;
 
@@ -99,7 +100,7 @@ pub(crate) struct Grant {
     /// The acquisition attempts charged to the licence's quota for the acquire.
     pub(crate) attempts: u16,
     /// The lease duration as of the grant or the last extension, in ms. After a restore from a
-    /// backup, the lease starts again with this duration.
+    /// backup, the lease starts again with this duration, unless it is long. Saturates.
     pub(crate) length_ms: u32,
     /// The API key and the time of the grant; `None` if it was made in cluster version 1, which
     /// does not store them. The `format` module serialises this field separately.
@@ -133,7 +134,21 @@ impl Origin {
     }
 }
 
+/// Returns the time from `now_ms` until the expiry `end_ms`, which must not have passed.
+pub(crate) fn remaining_ms(end_ms: u64, now_ms: u64) -> u64 {
+    if end_ms == NO_EXPIRY {
+        NO_EXPIRY
+    } else {
+        end_ms - now_ms
+    }
+}
+
 impl Grant {
+    /// Returns `true` if the grant or its last extension left more than [`LEASE_MS_MAX`].
+    pub(crate) fn is_long(&self) -> bool {
+        u64::from(self.length_ms) > LEASE_MS_MAX
+    }
+
     /// Returns `true` if the lease has expired, even if no entry has removed it yet.
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_at_ms < now_ms

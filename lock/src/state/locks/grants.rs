@@ -8,7 +8,9 @@ use super::waiter::Waiter;
 use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
 use crate::ids::{OpId, SessionId};
 use crate::key_set::KeySet;
-use crate::limits::{HOLDING_BYTES, LEASE_BYTES, text_bytes};
+use crate::limits::{
+    HOLDING_BYTES, LEASE_BYTES, LEASE_MS_MAX, NO_EXPIRY, POOL_MEMBER_BYTES, text_bytes,
+};
 use crate::names::Holder;
 
 /// Maximum number of grants to scan for an unexpired holder to report in a refusal.
@@ -106,6 +108,10 @@ impl Grants {
         self.first()?.options.keys.as_ref()
     }
 
+    pub(crate) fn pool(&self) -> Option<&KeySet> {
+        self.first()?.options.pool.as_ref()
+    }
+
     #[inline]
     pub(crate) fn options_of(&self, fencing_token: u64) -> &ClaimOptions {
         let held = self.holding(fencing_token);
@@ -164,6 +170,7 @@ impl Grants {
     pub(crate) fn first_end(&self) -> Option<(u64, u64)> {
         match self {
             Self::None => None,
+            Self::One(grant) if grant.expires_at_ms == NO_EXPIRY => None,
             Self::One(grant) => Some((grant.expires_at_ms, grant.fencing_token)),
             Self::Many(holders) => holders.first_end(),
             Self::Delayed(until_ms, token) => Some((*until_ms, *token)),
@@ -171,10 +178,14 @@ impl Grants {
     }
 
     /// Returns the unexpired grants after a restore from a backup, with their leases restarted at
-    /// full length. `is_live` tests whether a session survives the restore.
+    /// full length, except long ones. `is_live` tests whether a session survives the restore.
     pub(super) fn restored(self, now_ms: u64, is_live: impl Fn(SessionId) -> bool) -> Self {
         let renewed = |grant: Grant| Grant {
-            expires_at_ms: now_ms.saturating_add(grant.length_ms.into()),
+            expires_at_ms: if grant.is_long() {
+                grant.expires_at_ms
+            } else {
+                now_ms.saturating_add(grant.length_ms.into())
+            },
             release_on_disconnect: None,
             ..grant
         };
@@ -193,11 +204,12 @@ impl Grants {
                     };
                     Holding { grant, ..held }
                 });
-                let holders = Holders::new(live, holders.phase_below, holders.fence_from);
-                if holders.is_empty() {
+                let mut restored = Holders::new(live, holders.phase_below, holders.fence_from);
+                if restored.is_empty() {
                     return Self::None;
                 }
-                Self::Many(Arc::new(holders))
+                restored.delay = holders.delay;
+                Self::Many(Arc::new(restored))
             }
             Self::Delayed(until_ms, _) if until_ms >= now_ms => self,
             Self::None | Self::One(_) | Self::Delayed(..) => Self::None,
@@ -222,7 +234,13 @@ impl Grants {
             Self::One(grant) => LEASE_BYTES + key_bytes + text_bytes(grant.holder.heap_bytes()),
             Self::Delayed(..) => LEASE_BYTES + key_bytes,
             // A holder's session can have another copy of the key than the lock.
-            Self::Many(holders) => key_bytes + holders.len() * (HOLDING_BYTES + key_bytes),
+            Self::Many(holders) => {
+                let members = self.pool().into_iter().flat_map(KeySet::iter);
+                let pool_bytes: usize = members
+                    .map(|key| POOL_MEMBER_BYTES + text_bytes(key.as_str().len()))
+                    .sum();
+                key_bytes + pool_bytes + holders.len() * (HOLDING_BYTES + key_bytes)
+            }
         }
     }
 
@@ -275,7 +293,12 @@ impl Grants {
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
     }
 
-    pub(super) fn downgrade(&mut self, origin: Option<Origin>, next_ticket: u64) {
+    pub(super) fn downgrade(
+        &mut self,
+        origin: Option<Origin>,
+        next_ticket: u64,
+        keeps_delay: bool,
+    ) {
         let mut held = match (&*self, self.first()) {
             (Self::One(grant), _) => Holding {
                 grant: grant.clone(),
@@ -287,7 +310,11 @@ impl Grants {
         };
         held.grant.origin = held.grant.origin.or(origin);
         held.options.mode = LockMode::Shared;
-        held.options.lock_delay_ms = 0;
+        // The lease bounds how long a reader can block a writer.
+        held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
+        if !keeps_delay {
+            held.options.lock_delay_ms = 0;
+        }
         *self = Self::starting_with(held, next_ticket);
     }
 
@@ -297,12 +324,12 @@ impl Grants {
         }
     }
 
-    /// Removes a grant and returns its holder. If the lease expired, pass the current cluster time
-    /// as `expired_ms`, so that the grant's lock delay (if any) starts.
+    /// Removes a grant and returns its holder. If the lease expired, its lock delay starts.
     pub(super) fn remove(
         &mut self,
         fencing_token: u64,
-        expired_ms: Option<u64>,
+        is_expired: bool,
+        now_ms: u64,
     ) -> Option<(Holder, LockMode, Option<Origin>)> {
         match self {
             Self::One(grant) if grant.fencing_token == fencing_token => {
@@ -313,16 +340,18 @@ impl Grants {
             Self::Many(holders) => {
                 let holders = Arc::make_mut(holders);
                 let Holding { grant, options, .. } = holders.remove(fencing_token)?;
-                if holders.is_empty() {
+                crate::mutant!(DelayAfterRelease: let is_expired = true);
+                crate::mutant!(DelaySkipped: let is_expired = false);
+                if is_expired && options.lock_delay_ms > 0 {
                     let until_ms = grant.expires_at_ms.saturating_add(options.lock_delay_ms);
-                    crate::mutant!(DelayAfterRelease: let expired_ms = expired_ms.or(Some(0)));
-                    crate::mutant!(DelaySkipped: let expired_ms = None::<u64>);
-                    let is_delayed = options.lock_delay_ms > 0
-                        && expired_ms.is_some_and(|now_ms| until_ms >= now_ms);
-                    *self = if is_delayed {
-                        Self::Delayed(until_ms, fencing_token)
-                    } else {
-                        Self::None
+                    holders.delay = Some((until_ms, fencing_token));
+                }
+                if holders.is_empty() {
+                    *self = match holders.delay {
+                        Some((until_ms, token)) if until_ms >= now_ms => {
+                            Self::Delayed(until_ms, token)
+                        }
+                        _ => Self::None,
                     };
                 }
                 Some((grant.holder, options.mode, grant.origin))

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::claim::ClaimOptions;
+use crate::limits::LEASE_MS_MAX;
 use crate::outcome::Refusal;
 
 const DAY_MS: u64 = 86_400_000;
@@ -35,6 +37,14 @@ impl HoldOff {
     /// Resumes grants now. The longest recent lease is kept, for the pause after a later restore.
     pub(crate) fn end(&mut self, now_ms: u64) {
         self.until_ms = self.until_ms.min(now_ms);
+    }
+
+    /// Notes a grant or an extension. Holds and long locks do not count: waiting for them would make
+    /// a restored cluster useless.
+    pub(crate) fn note_grant(&mut self, now_ms: u64, left_ms: u64, options: &ClaimOptions) {
+        if left_ms <= LEASE_MS_MAX && !options.is_hold {
+            self.note_lease(now_ms, left_ms.saturating_add(options.lock_delay_ms));
+        }
     }
 
     pub(crate) fn note_lease(&mut self, now_ms: u64, left_ms: u64) {

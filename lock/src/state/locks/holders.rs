@@ -45,6 +45,9 @@ pub(crate) struct Holders {
     pub(crate) phase_below: u64,
     /// The fencing token of the first grant since the resource was free.
     pub(crate) fence_from: u64,
+    /// The end and the fencing token of an expired grant's lock delay. The delay blocks the lock
+    /// once the other holders have left.
+    pub(crate) delay: Option<(u64, u64)>,
     tokens: AdaptiveMap<Holder, u64>,
     /// An index of lease expiries, with their fencing tokens.
     ends: AdaptiveMap<(u64, u64), ()>,
@@ -108,7 +111,7 @@ impl Holders {
     }
 
     /// Returns the earliest lease expiry (cluster time in ms) and that lease's fencing token.
-    /// Ignores grants that have no lease because they last as long as their session.
+    /// Ignores grants that last as long as their session, or have no expiry.
     pub(super) fn first_end(&self) -> Option<(u64, u64)> {
         let (first, ()) = self.ends.first()?;
         (first.0 < u64::MAX).then_some(*first)

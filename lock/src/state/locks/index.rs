@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lock::{Lock, SharedLock};
+use super::pool_grants::{PoolGrant, PoolGrants};
 use super::usage::{Usage, Usages};
 use crate::collections::{CowMap, FairDeadlines, FairQueue};
 use crate::names::{IdentityId, Key, Resource};
@@ -28,7 +29,9 @@ pub(crate) struct Index {
     /// Maps the ticket of each multi-key waiter to the keys that it could take now: the keys that
     /// are free and have this waiter first in their queue.
     ready: BTreeMap<u64, BTreeSet<Key>>,
+    /// The number of multi-key grants, and of waiters that are in several queues.
     pub(super) multi_key: usize,
+    pub(crate) pool_grants: PoolGrants,
     pub(super) usages: Usages,
 }
 
@@ -57,6 +60,7 @@ impl Indexed {
             .first_end()
             .filter(|_| first.is_some() || leads());
         let grantable = first.and_then(|first| lock.grantable_of(first));
+        crate::mutant!(PoolWaitsForFirstMember: let grantable = grantable.filter(|ticket| !lock.is_later_member(resource, *ticket)));
         Self {
             lease: lease.map(|at| (at, first.is_some())),
             grantable: grantable.map(|ticket| (ticket, lock.queue.key_count_of(ticket))),
@@ -95,6 +99,9 @@ impl Index {
             let keys = lock.grants.keys();
             index.multi_key += usize::from(keys.is_some_and(|keys| keys.is_led_by(resource)));
             index.add(&Indexed::of(lock, resource), resource);
+            index
+                .pool_grants
+                .change(resource, None, PoolGrant::of(lock).as_ref());
         }
         index
     }

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use super::Locks;
 use super::index::Index;
 use super::waiter::Waiter;
+use crate::claim::LockMode;
 use crate::ensure::ensure;
 use crate::limits::{
     ATTACHMENTS_PER_WAITER_MAX, FENCING_TOKEN_MAX, IDEMPOTENCY_KEYS_PER_WAITER_MAX, LEASE_MS_MAX,
-    LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, WAITERS_PER_IDENTITY_MAX, WAITERS_PER_RESOURCE_MAX,
+    LOCKS_MAX, LOCKS_PER_IDENTITY_MAX, LONG_LEASE_MS_MAX, WAITERS_PER_IDENTITY_MAX,
+    WAITERS_PER_RESOURCE_MAX,
 };
 
 impl Locks {
@@ -42,6 +44,18 @@ impl Locks {
                 modes.all(|mode| lock.check_kind(mode).is_ok()),
                 "a waiter for {name} has an incompatible lock type or permit limit"
             );
+            let is_exclusive = lock.grants.mode() == Some(LockMode::Exclusive);
+            let lease_ms_max = if is_exclusive {
+                LONG_LEASE_MS_MAX
+            } else {
+                LEASE_MS_MAX
+            };
+            ensure!(
+                lock.grants
+                    .pool()
+                    .is_none_or(|pool| is_exclusive && pool.contains(name)),
+                "{name} is not an exclusive member of its grant's pool"
+            );
             for grant in lock.grants.iter() {
                 let token = grant.fencing_token;
                 let leads = lock.grants.keys().is_none_or(|keys| *keys.first() == *name);
@@ -50,7 +64,7 @@ impl Locks {
                 ensure!(token <= FENCING_TOKEN_MAX, "token {token} is too high");
                 ensure!(
                     grant.expires_at_ms == u64::MAX
-                        || grant.expires_at_ms.saturating_sub(now_ms) <= LEASE_MS_MAX,
+                        || grant.expires_at_ms.saturating_sub(now_ms) <= lease_ms_max,
                     "the lease on {name} is too long"
                 );
                 ensure!(

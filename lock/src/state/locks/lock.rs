@@ -30,6 +30,13 @@ impl Lock {
         self.grants.is_empty() && self.queue.is_empty()
     }
 
+    /// Returns `true` if the lock has no grant, no lock delay, and no connected waiter ahead of
+    /// `ticket`.
+    pub(super) fn is_free_for(&self, ticket: u64) -> bool {
+        let first = self.queue.first_attached();
+        self.grants.is_empty() && first.is_none_or(|first| first >= ticket)
+    }
+
     /// Returns the lock as restored from a backup, with no waiters; `None` if it is no longer held.
     pub(crate) fn restored(
         self,
@@ -129,6 +136,13 @@ impl Lock {
             && Some(writer.ends_ms()) > self.grants.holders()?.last_end_ms()
             || now_ms.saturating_sub(writer.joined_ms) >= MAX_HOLD_MS_MIN;
         (is_blocked && will_wait).then(|| (held.reader_end_ms(), Some(writer.ticket)))
+    }
+
+    /// Seeded bug: returns `true` if this lock is a member of the waiter's pool, but not the first.
+    #[cfg(evermind_mutants)]
+    pub(crate) fn is_later_member(&self, resource: &crate::names::Resource, ticket: u64) -> bool {
+        let pool = self.queue.at(ticket).and_then(Waiter::pool);
+        pool.is_some_and(|pool| !pool.is_led_by(resource))
     }
 
     /// Returns `true` if the lock stores an idempotency key digest, which needs cluster version 2.

@@ -115,8 +115,16 @@ impl Locks {
             || (self.index.grantable).contains(&lead.identity, 0, (ticket, lead.key.clone()))
     }
 
-    /// Returns `true` if a waiter could get its lock now, provided that its client is connected.
-    pub(crate) fn is_open_for(&self, resource: &Resource, waiter: &Waiter) -> bool {
+    /// Returns the lock that a waiter could get now, provided that its client is connected: `lead`,
+    /// or a member of its pool.
+    pub(crate) fn open_for(&self, lead: &Resource, waiter: &Waiter) -> Option<Resource> {
+        match waiter.pool() {
+            Some(pool) => self.choose_member(lead, pool, waiter.ticket),
+            None => self.is_open_for(lead, waiter).then(|| lead.clone()),
+        }
+    }
+
+    fn is_open_for(&self, resource: &Resource, waiter: &Waiter) -> bool {
         let ticket = waiter.ticket;
         let Some(keys) = waiter.keys() else {
             let lock = self.get(resource);
@@ -129,10 +137,8 @@ impl Locks {
             });
         };
         resource.each(Some(keys)).all(|resource| {
-            self.get(&resource).is_none_or(|lock| {
-                let first = lock.queue.first_attached();
-                lock.grants.is_empty() && first.is_none_or(|first| first >= ticket)
-            })
+            self.get(&resource)
+                .is_none_or(|lock| lock.is_free_for(ticket))
         })
     }
 

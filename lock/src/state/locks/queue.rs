@@ -45,7 +45,7 @@ impl From<&Waiter> for Kind {
         Self {
             is_shared: waiter.mode() == LockMode::Shared,
             is_strict: waiter.fifo,
-            is_multi_key: waiter.keys().is_some(),
+            is_multi_key: waiter.granted_keys().is_some(),
         }
     }
 }

@@ -79,8 +79,18 @@ impl Waiter {
         self.options.as_ref()?.session
     }
 
+    /// Returns the keys in whose queues the waiter is; `None` for a single key.
     pub(crate) fn keys(&self) -> Option<&KeySet> {
+        self.options.as_ref()?.requested_keys()
+    }
+
+    /// Returns the keys that are granted together; `None` for a single key or a pool.
+    pub(crate) fn granted_keys(&self) -> Option<&KeySet> {
         self.options.as_ref()?.keys.as_ref()
+    }
+
+    pub(crate) fn pool(&self) -> Option<&KeySet> {
+        self.options.as_ref()?.pool.as_ref()
     }
 
     pub(crate) fn key_count(&self) -> u32 {
@@ -90,10 +100,11 @@ impl Waiter {
     /// Returns the licence to charge for this waiter and the amount already paid. That amount
     /// includes the acquire's first attempt, which is charged on joining the queue.
     pub(crate) fn bill(&self) -> Bill {
+        let key_count = self.granted_keys().map_or(1, KeySet::count);
         Bill {
             licence: self.licence,
-            key_count: self.key_count(),
-            paid: self.key_count().saturating_add(self.credit),
+            key_count,
+            paid: key_count.saturating_add(self.credit),
         }
     }
 
@@ -119,6 +130,8 @@ impl Waiter {
             fifo: self.fifo,
             is_shared: self.mode() != LockMode::Exclusive,
             is_several: self.keys().is_some(),
+            is_pool: self.pool().is_some(),
+            is_hold: self.options().is_hold,
             caller: owner.map_or_else(|| self.holder.digest(), |owner| text_digest(owner.as_str())),
         }
     }

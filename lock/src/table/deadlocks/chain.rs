@@ -48,7 +48,7 @@ impl<'a> Chain<'a> {
         }
         let is_ahead = |first: &Wait<'_>| match wait {
             Some(wait) => first.waiter.ticket < wait.waiter.ticket,
-            None => first.waiter.keys().is_some(),
+            None => first.waiter.granted_keys().is_some(),
         };
         if holders.is_empty()
             && let Some(first) = reader.first_wait(key, lock).filter(is_ahead)

@@ -7,6 +7,7 @@ use super::reduction::{Node, Reduced, path, reduce};
 use super::view::{DEADLOCK_EDGES_MAX, PartyKind, WaitEdge};
 use crate::claim::LockMode;
 use crate::ids::SessionId;
+use crate::key_set::KeySet;
 use crate::names::Key;
 use crate::state::locks::grant::Grant;
 use crate::state::locks::lock::Lock;
@@ -16,8 +17,11 @@ use crate::state::locks::lock::Lock;
 enum Subject<'a> {
     /// Stuck if one of its waits is.
     Session(SessionId),
-    /// Stuck if, on one of its keys, the holders or the waiter ahead are.
+    /// Stuck if, on one of its keys, the holders or the waiter ahead are. A wait for a pool is stuck
+    /// if all its members are.
     Wait(Wait<'a>),
+    /// One member of a wait for a pool. Stuck if its holders or the waiter ahead are.
+    Member(Wait<'a>),
     /// The waiter ahead in the queue of a key. Stuck if its wait is.
     Ahead(Wait<'a>),
     /// Stuck if the stuck grants reach the threshold: 1 grant, or a number of permits.
@@ -39,6 +43,7 @@ pub(super) struct Graph<'a> {
     nodes: Vec<Node>,
     subjects: Vec<Subject<'a>>,
     ids: BTreeMap<Id, usize>,
+    roots: Vec<usize>,
 }
 
 impl<'a> Graph<'a> {
@@ -47,18 +52,18 @@ impl<'a> Graph<'a> {
         Self::of(reader, suspects.map(Subject::Session))
     }
 
-    /// Returns the graph whose first node is the last waiter of a lock. That waiter is stuck if any
+    /// Returns the graph whose roots are the last waiters of a lock. One of them is stuck if any
     /// waiter of the lock is.
     pub(super) fn of_lock(reader: &'a Reader<'a>, key: &Key) -> Self {
-        let last = reader.lock(key).and_then(|lock| {
-            let mut waits = reader.waits_before(key, lock, u64::MAX, false);
+        let last = reader.lock(key).map(|lock| {
+            let waits = reader.waits_before(key, lock, u64::MAX, false);
             // A reader that is about to be granted does not wait for the waiters ahead.
             let overtakes = |Wait { waiter, .. }: &Wait<'_>| {
                 waiter.mode() == LockMode::Shared && lock.lets_reader_overtake(waiter.ticket)
             };
-            waits.find(|wait| reader.counts(wait) && !overtakes(wait))
+            nearest(waits.filter(|wait| reader.counts(wait) && !overtakes(wait)))
         });
-        Self::of(reader, last.into_iter().map(Subject::Wait))
+        Self::of(reader, last.into_iter().flatten().map(Subject::Wait))
     }
 
     /// Explores depth-first, so that a cycle is closed before a long queue uses up the budget.
@@ -68,10 +73,12 @@ impl<'a> Graph<'a> {
             nodes: Vec::new(),
             subjects: Vec::new(),
             ids: BTreeMap::new(),
+            roots: Vec::new(),
         };
         let mut open = Vec::new();
         for root in roots {
-            graph.add(root, &mut open);
+            let root = graph.add(root, &mut open);
+            graph.roots.push(root);
             while let Some(at) = open.pop() {
                 for subject in graph.successors(at) {
                     let next = graph.add(subject, &mut open);
@@ -87,8 +94,11 @@ impl<'a> Graph<'a> {
     fn add(&mut self, subject: Subject<'a>, open: &mut Vec<usize>) -> usize {
         let (id, threshold, weight) = match &subject {
             Subject::Session(id) => (Some(Id::Session(*id)), 1, 1),
-            Subject::Wait(wait) => (Some(Id::Wait(wait.waiter.ticket)), 1, 1),
-            Subject::Ahead(_) => (None, 1, 1),
+            Subject::Wait(wait) => {
+                let needed = wait.waiter.pool().map_or(1, KeySet::count);
+                (Some(Id::Wait(wait.waiter.ticket)), needed.into(), 1)
+            }
+            Subject::Member(_) | Subject::Ahead(_) => (None, 1, 1),
             Subject::Holders(key, _, needed) => {
                 (Some(Id::Holders(*needed, key.clone())), *needed, 1)
             }
@@ -119,11 +129,18 @@ impl<'a> Graph<'a> {
                 let waits = reader.waits_of(*id).filter(|wait| reader.counts(wait));
                 waits.map(Subject::Wait).collect()
             }
-            Subject::Wait(wait) => {
-                let locks = wait.keys().filter_map(|key| Some((key, reader.lock(key)?)));
-                let blockers = locks.flat_map(|(key, lock)| self.blockers(wait, key, lock));
-                blockers.flatten().collect()
+            Subject::Wait(wait) if wait.waiter.pool().is_some() => {
+                let waiter = wait.waiter;
+                wait.keys()
+                    .cloned()
+                    .map(|key| Subject::Member(Wait { key, waiter }))
+                    .collect()
             }
+            Subject::Wait(wait) => wait
+                .keys()
+                .flat_map(|key| self.blockers(wait, key))
+                .collect(),
+            Subject::Member(wait) => self.blockers(wait, &wait.key),
             Subject::Ahead(wait) => vec![Subject::Wait(wait.clone())],
             Subject::Holders(key, lock, _) => {
                 let grants = reader.grants(lock).filter_map(|(grant, session)| {
@@ -136,17 +153,20 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// Returns the waiter ahead and the holders that can block a wait on one of its keys.
-    fn blockers(&self, wait: &Wait<'a>, key: &Key, lock: &'a Lock) -> [Option<Subject<'a>>; 2] {
+    /// Returns the waiters ahead and the holders that can block a wait on one of its keys.
+    fn blockers(&self, wait: &Wait<'a>, key: &Key) -> Vec<Subject<'a>> {
+        let Some(lock) = self.reader.lock(key) else {
+            return Vec::new();
+        };
         let (mode, ticket) = (wait.waiter.mode(), wait.waiter.ticket);
         // Every holder blocks an exclusive wait. So only a waiter that also needs other keys can
         // add a reason, and a long queue costs nothing.
         let is_exclusive = mode == LockMode::Exclusive;
         let ahead = if mode == LockMode::Shared && lock.lets_reader_overtake(ticket) {
-            None
+            Vec::new()
         } else {
-            let mut earlier = self.reader.waits_before(key, lock, ticket, is_exclusive);
-            earlier.find(|wait| self.reader.counts(wait))
+            let earlier = self.reader.waits_before(key, lock, ticket, is_exclusive);
+            nearest(earlier.filter(|wait| self.reader.counts(wait)))
         };
         let threshold = match (mode, lock.grants.mode()) {
             (_, None) | (LockMode::Shared, Some(LockMode::Shared)) => None,
@@ -155,7 +175,11 @@ impl<'a> Graph<'a> {
         };
         crate::mutant!(DeadlockIgnoresPermits: let threshold = threshold.and(Some(1)));
         let holders = threshold.map(|needed| Subject::Holders(key.clone(), lock, needed.into()));
-        [ahead.map(Subject::Ahead), holders]
+        ahead
+            .into_iter()
+            .map(Subject::Ahead)
+            .chain(holders)
+            .collect()
     }
 
     /// Returns one cycle of each deadlock that fits the response, and the number of deadlocks.
@@ -186,8 +210,8 @@ impl<'a> Graph<'a> {
         let own = newest_first().find(|(_, wait)| wait.keys().any(|wanted| wanted == key));
         let (start, _) = own.or_else(|| {
             let is_member = |at: usize| reduced.deadlocks[at].is_some();
-            reduced.stuck.first()?;
-            let reached = path(&self.nodes, &reduced.stuck, 0, is_member)?.pop()?;
+            let root = self.roots.iter().find(|at| reduced.stuck[**at].is_some())?;
+            let reached = path(&self.nodes, &reduced.stuck, *root, is_member)?.pop()?;
             newest_first().find(|(at, _)| reduced.deadlocks[*at] == reduced.deadlocks[reached])
         })?;
         let nodes = self.cycle(&reduced, *start)?;
@@ -225,7 +249,7 @@ impl<'a> Graph<'a> {
                 Subject::Grant(key, lock, grant, _) => {
                     (key, self.reader.grant_party(key, lock, grant))
                 }
-                Subject::Session(_) | Subject::Holders(..) => continue,
+                Subject::Member(_) | Subject::Session(_) | Subject::Holders(..) => continue,
             };
             let is_wait = |kind| matches!(kind, PartyKind::Wait(_));
             // Of several waiters in a row, only the one furthest ahead explains anything.
@@ -252,4 +276,18 @@ impl<'a> Graph<'a> {
         }
         Some(edges)
     }
+}
+
+/// Takes waits, newest first, up to the first that is not for a pool. That one is stuck if an earlier
+/// wait is, whereas a wait for a pool can leave the queue with another member.
+fn nearest<'a>(waits: impl Iterator<Item = Wait<'a>>) -> Vec<Wait<'a>> {
+    let mut taken = Vec::new();
+    for wait in waits {
+        let is_pool = wait.waiter.pool().is_some();
+        taken.push(wait);
+        if !is_pool {
+            break;
+        }
+    }
+    taken
 }

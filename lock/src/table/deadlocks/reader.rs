@@ -218,7 +218,10 @@ impl<'a> Reader<'a> {
         options: &ClaimOptions,
     ) -> Party {
         let resource = self.first.with_key(key);
-        let lead = resource.lead(options.keys.as_ref());
+        let lead = resource.lead(match kind {
+            PartyKind::Grant(_) => options.keys.as_ref(),
+            PartyKind::Wait(_) => options.requested_keys(),
+        });
         let description = self.state.descriptions.get(&lead, holder);
         let sessions = self.state.sessions.records();
         Party {

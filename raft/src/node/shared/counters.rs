@@ -30,6 +30,7 @@ impl Counters {
                 | LockChange::Downgraded(_)
                 | LockChange::LimitChanged(_)
                 | LockChange::SessionEnded(_)
+                | LockChange::ReleaseDeferred(_)
                 | LockChange::Used(_) => continue,
             };
             counter.fetch_add(1, Ordering::Relaxed);

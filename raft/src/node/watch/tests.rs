@@ -18,6 +18,7 @@ fn event(identity: &str, key: &str, token: u64) -> LockEvent {
         held_ms: None,
         details: None,
         asked: AcquireParams::default(),
+        outcome: None,
     }
 }
 

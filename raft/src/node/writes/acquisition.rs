@@ -188,10 +188,8 @@ impl Acquisition {
             }
         };
         let stage = std::mem::replace(&mut self.stage, Stage::Ended);
-        if let Ok(DetailedDecision {
-            outcome: Outcome::Granted(granted),
-            ..
-        }) = &answer
+        if let Ok(decision) = &answer
+            && let Some(granted) = decision.outcome.granted()
             && let Stage::Open { operation, .. } = stage
         {
             // A retried request gets the grant of the original, which may have another uuid.
@@ -214,7 +212,7 @@ impl Drop for Acquisition {
             Stage::Open { mut operation, .. } => {
                 self.writer.cancel_acquire(operation.id, &self.limit);
                 let answer = operation.close(NodeError::Unknown);
-                if !answer.is_ok_and(|decision| matches!(decision.outcome, Outcome::Granted(_))) {
+                if !answer.is_ok_and(|decision| decision.outcome.granted().is_some()) {
                     return;
                 }
                 operation.id

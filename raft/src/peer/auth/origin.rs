@@ -73,6 +73,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::RevokeLicence(_)
         | Action::AddApiKey { .. }
         | Action::CreateApiKey { .. }
+        | Action::IssueApiKey { .. }
         | Action::DeleteApiKey { .. }
         | Action::DeleteApiKeyById { .. }
         | Action::AddMember(_)

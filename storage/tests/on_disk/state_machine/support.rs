@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use evermind_lock::command::{
-    Acquire, Action, Claim, Command, Extend, KeyHash, KeyId, OpId, Operation, Release, Stamp,
+    Acquire, Action, Claim, Command, Extend, KeyHash, KeyId, LeaseChange, OpId, Operation, Release,
+    Stamp,
 };
 use evermind_lock::names::{Holder, IdentityId, Key};
 use evermind_lock::outcome::Event;
@@ -168,7 +169,7 @@ impl Log {
                 caller,
                 keys: key.into(),
                 holder,
-                extend_by_ms: 1 + self.random.below(5_000),
+                change: LeaseChange::Add(1 + self.random.below(5_000)),
                 idempotency,
             }),
             7 | 8 => Action::Release(Release {
@@ -177,6 +178,7 @@ impl Log {
                 holder,
                 after_ms: 0,
                 idempotency,
+                outcome: None,
             }),
             _ => Action::Expire,
         }

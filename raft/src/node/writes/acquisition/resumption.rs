@@ -68,7 +68,7 @@ impl Resumable {
                     window_ms,
                     ..
                 } = self.acquire;
-                self.acquire.claim.keys.count()
+                self.acquire.claim.granted_count()
                     * (1 + retries(waited_ms, retry_attempts, window_ms))
             }
             _ => return None,

@@ -1,6 +1,6 @@
 //! Delivers results to waiting requests as their log entries are applied.
 
-use evermind_lock::command::{Attachment, KeyId, OpId};
+use evermind_lock::command::{Attachment, KeyId, KeySet, OpId};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Decision, Event, Outcome};
 use evermind_lock::table::LockTable;
@@ -60,7 +60,7 @@ impl Operations {
         self.cancelled_permits.remove(&sequence);
         // 1. The client disconnected before this decision: release what the acquire got.
         if let Some(attachment) = self.cancelled.remove(&sequence) {
-            if matches!(decision.outcome, Outcome::Granted(_) | Outcome::Queued) {
+            if decision.outcome.granted().is_some() || decision.outcome == Outcome::Queued {
                 follow_ups.abandon.push(attachment);
             }
             return;
@@ -102,7 +102,8 @@ impl Operations {
         }
         // 4. Answer the caller. If it has disconnected just now, release the lock.
         if let Err(Ok(decision)) = caller.send(Ok(decision.clone().with_details(open.details)))
-            && let (Outcome::Granted(_), Some(attachment)) = (decision.outcome, open.attachment)
+            && decision.outcome.granted().is_some()
+            && let Some(attachment) = open.attachment
         {
             follow_ups.abandon.push(attachment);
         }
@@ -144,10 +145,10 @@ impl Operations {
                 .take(sequence)
                 .and_then(|open| Some((open.caller?, open.details))),
         };
-        let holder = match &decision.outcome {
-            Outcome::Granted(granted) => Some(granted.holder.clone()),
-            _ => None,
-        };
+        let holder = decision
+            .outcome
+            .granted()
+            .map(|granted| granted.holder.clone());
         evermind_lock::mutant!(GrantNotReported, one in 8: if holder.is_some() { std::mem::forget(caller); return; });
         let is_answered = caller.is_some_and(|(caller, details)| {
             caller.send(Ok(decision.with_details(details))).is_ok()
@@ -190,13 +191,19 @@ impl Operations {
         self.unconfirmed > 0
     }
 
-    /// Returns the queued acquires whose result this node may have missed, with their API keys, and
-    /// clears their `is_unconfirmed` flags.
-    pub(crate) fn take_unconfirmed(&mut self) -> Vec<(Attachment, KeyId)> {
+    /// Returns the queued acquires whose result this node may have missed, with their API keys and
+    /// pools, and clears their `is_unconfirmed` flags.
+    pub(crate) fn take_unconfirmed(&mut self) -> Vec<(Attachment, KeyId, Option<KeySet>)> {
         self.unconfirmed = 0;
         let take = |wait: &mut Wait| {
             let is_unconfirmed = std::mem::take(&mut wait.is_unconfirmed);
-            is_unconfirmed.then(|| (wait.attachment.clone(), wait.key))
+            is_unconfirmed.then(|| {
+                (
+                    wait.attachment.clone(),
+                    wait.key,
+                    wait.claim.pool().cloned(),
+                )
+            })
         };
         self.waits.values_mut().filter_map(take).collect()
     }

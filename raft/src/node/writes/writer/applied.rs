@@ -1,6 +1,7 @@
 //! Answers operations when this node applies their entries, or installs a snapshot.
 
-use evermind_lock::command::{Action, OpId};
+use evermind_lock::command::{Action, Attachment, KeySet, OpId};
+use evermind_lock::names::{Key, Resource};
 use evermind_lock::outcome::{Decision, Event, Outcome};
 use evermind_lock::table::{AttachmentState, LockTable};
 use evermind_storage::state_machine::Applied;
@@ -13,7 +14,8 @@ impl Writer {
     /// Reads the details for each acquire of this node that `entry` grants or refuses.
     pub(crate) fn capture_details(&self, table: &LockTable, entry: &Applied, events: &[Event]) {
         let capture = |id: OpId, outcome: &Outcome| {
-            if id.node == self.node && matches!(outcome, Outcome::Granted(_) | Outcome::Refused(_))
+            if id.node == self.node
+                && (outcome.granted().is_some() || matches!(outcome, Outcome::Refused(_)))
             {
                 self.lock().capture_details(table, id, outcome);
             }
@@ -78,14 +80,12 @@ impl Writer {
     /// example) in the lock table, and responds to those that have finished.
     fn resolve_unconfirmed(&self, applied: u64) {
         let unconfirmed = self.lock().take_unconfirmed();
-        for (attachment, key) in unconfirmed {
-            let (state, is_allowed) = self.table.read(|table| {
-                let state = table.attachment(
-                    attachment.operation,
-                    &attachment.resource,
-                    &attachment.holder,
-                );
-                (state, table.check_key(key).is_ok())
+        for (attachment, key, pool) in unconfirmed {
+            let ((state, member), is_allowed) = self.table.read(|table| {
+                (
+                    find(table, &attachment, pool.as_ref()),
+                    table.check_key(key).is_ok(),
+                )
             });
             let answer = match state {
                 AttachmentState::Waiting => continue,
@@ -95,7 +95,7 @@ impl Writer {
                     continue;
                 }
                 AttachmentState::Holds(granted) if is_allowed => {
-                    let outcome = Outcome::Granted(granted);
+                    let outcome = Outcome::of_grant(granted, member);
                     let id = attachment.operation;
                     self.table
                         .read(|table| self.lock().capture_details(table, id, &outcome));
@@ -116,4 +116,20 @@ impl Writer {
             self.lock().resolve(attachment.operation.sequence, answer);
         }
     }
+}
+
+/// Returns the state of an acquire. For a pool, also returns the member that shows this state.
+fn find<'a>(
+    table: &LockTable,
+    acquire: &Attachment,
+    pool: Option<&'a KeySet>,
+) -> (AttachmentState, Option<&'a Key>) {
+    let state = |lock: &Resource| table.attachment(acquire.operation, lock, &acquire.holder);
+    let Some(pool) = pool else {
+        return (state(&acquire.resource), None);
+    };
+    pool.iter()
+        .map(|key| (state(&acquire.resource.with_key(key)), Some(key)))
+        .find(|(state, _)| *state != AttachmentState::Gone)
+        .unwrap_or((AttachmentState::Gone, None))
 }

@@ -101,6 +101,7 @@ impl Log {
             holder: Holder::new(holder).unwrap(),
             after_ms: 0,
             idempotency: None,
+            outcome: None,
         };
         self.submit(holder, Action::Release(release));
     }
