@@ -56,6 +56,7 @@ type call struct {
 	open        []*attempt // The attempts in flight, oldest first.
 	origin      *node      // The node for new calls when this call began.
 	last        *node      // The node of the last request.
+	waitedAt    []*node    // The nodes that got a waiting request, the least recent first.
 	part        *part      // Nil if the next request begins a part.
 	hedges      int
 	sent        int           // The requests that may have left the machine.

@@ -68,6 +68,7 @@ func (l *lane) newFlight(attempts []*attempt, isBatch bool) *flight {
 		f.lateAt = f.closesAt
 	default:
 		first.keepOpen(waitingRequestsMax)
+		first.recordWait(l.node)
 		f.lateAt, f.closesAt = max(now, first.waitsUntil)+f.hedge, now+waitingRequestMax
 		successorAt = now + first.successorDelay()
 	}

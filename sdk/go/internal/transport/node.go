@@ -97,9 +97,17 @@ func (c *call) penalty(n *node) int {
 	case !c.mayBeQueued():
 		return c.requestsAt(n)
 	case n == c.last: // An open request that waits is no sign of a failure.
-		return 1
+		return len(c.waitedAt) + 1
+	case c.last.markedAt > 0: // Two slow nodes in a row could cost the queue position.
+		return 0
 	}
-	return 0
+	// A node that hangs is never marked by a waiting request, so the slow nodes get their turn too.
+	return slices.Index(c.waitedAt, n) + 1
+}
+
+func (c *call) recordWait(at *node) {
+	c.waitedAt = slices.DeleteFunc(c.waitedAt, func(n *node) bool { return n == at || n.isRemoved })
+	c.waitedAt = append(c.waitedAt, at)
 }
 
 func (c *call) requestsAt(n *node) (count int) {

@@ -134,3 +134,25 @@ func TestLongPollsDoNotFollowAMove(t *testing.T) {
 		t.Error("the poll has left its node")
 	}
 }
+
+func TestWaitVisitsSlowNodesButNotTwoInARow(t *testing.T) {
+	for slow, want := range map[string]string{"": "abcabc", "c": "abcabc", "bc": "abacab"} {
+		transport := threeNodes(t, make(silent))
+		transport.mu.Lock()
+		transport.current = transport.nodes[0]
+		for _, name := range slow {
+			transport.nodes[name-'a'].markedAt = time.Second
+		}
+		c := transport.newCall(context.Background(), Call{Path: Acquire, Body: []byte("{}"), Window: time.Hour, Alone: true})
+		got := ""
+		for range want {
+			transport.route(c.next(nil))
+			got += c.last.endpoint.host
+		}
+		c.end(Reply{})
+		transport.mu.Unlock()
+		if got != want {
+			t.Errorf("with the slow nodes %q: got %s, want %s", slow, got, want)
+		}
+	}
+}
