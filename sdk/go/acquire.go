@@ -49,6 +49,9 @@ func (c *Client) awaitGrant(ctx context.Context, t *terms, wait, expires time.Du
 		return c.sendAcquire(ctx, t, 0, max(time.Nanosecond, expires-clock.Mono()))
 	}
 	keys := strings.Join(t.keys, "\n")
+	if t.AnyOf != nil { // A pool must not queue behind a call that needs all of its keys.
+		keys += "\n"
+	}
 	decided := c.waits.Wait(ctx, c.transport.Draining(), keys, wait, func(wait time.Duration) bool {
 		// A call without a slot also retries for all of its wait.
 		timeout := max(time.Nanosecond, expires-clock.Mono()-min(wait, clock.Never))
@@ -85,6 +88,9 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	err := decode(ctx, &reply, &body)
 	if err == nil && !(body.Acquired && body.FencingToken > 0 && body.ExpiresIn != nil && body.Waited != nil) {
 		err = notUnderstood()
+	}
+	if err == nil && t.AnyOf != nil {
+		err = t.narrowTo(body.Config.Key)
 	}
 	if err != nil && !t.ownUUID && !reply.Unsent && (reply.Code == "" || reply.Undecided()) {
 		c.cleanUp(ctx, t, operation, err)

@@ -2,7 +2,7 @@
 //
 // A [Client] is safe for concurrent use, and one is enough for a process. [Client.Do] runs a
 // function under a lock, and [Client.Lock] returns a [Lock] to unlock later. Both renew the lease,
-// and cancel a context when the lock may be lost. Options select shared locks, semaphores and
+// and cancel a context when the lock may be lost. Options select shared locks, semaphores, pools and
 // several keys. A [Session] keeps many locks alive together. [Client.Campaign] elects a leader, and
 // [Client.Watch] follows changes.
 //

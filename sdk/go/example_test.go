@@ -104,6 +104,23 @@ func ExampleOption() {
 	// holding account-7
 }
 
+func ExampleWithAnyOf() {
+	busy, err := client.Lock(ctx, "staging/a")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer busy.Unlock(ctx)
+
+	pool := []string{"staging/a", "staging/b"}
+	lock, err := client.Lock(ctx, pool[0], evermind.WithAnyOf(pool...))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer lock.Unlock(ctx)
+	fmt.Println("deploying to", lock.Key())
+	// Output: deploying to staging/b
+}
+
 // A short cron job runs once, even if the clocks of its hosts differ by some seconds.
 func ExampleLock_UnlockAfter() {
 	for range 2 {

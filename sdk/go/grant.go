@@ -14,7 +14,7 @@ import (
 
 // Grant is a lock for one lease, which the client does not renew. Most programs need a [Lock].
 type Grant struct {
-	// Key is the lock's key. With several keys, it is the first in byte order.
+	// Key is the lock's key: the granted member of a pool, or the first of several keys in byte order.
 	Key string
 	// UUID identifies the holder. Keep it secret: it authorizes extending and releasing the lock.
 	UUID string
@@ -47,11 +47,12 @@ func (g Grant) LogValue() slog.Value { return slog.StringValue(g.String()) }
 
 // grantBody is the response to an acquire or an extend.
 type grantBody struct {
-	Acquired     bool   `json:"acquired"`
-	FencingToken int64  `json:"fencingToken"`
-	FenceFrom    *int64 `json:"fenceFrom"`
-	ExpiresIn    *int64 `json:"expiresIn"`
-	Waited       *int64 `json:"waited"`
+	Acquired     bool                 `json:"acquired"`
+	FencingToken int64                `json:"fencingToken"`
+	FenceFrom    *int64               `json:"fenceFrom"`
+	ExpiresIn    *int64               `json:"expiresIn"`
+	Waited       *int64               `json:"waited"`
+	Config       struct{ Key string } `json:"config"`
 }
 
 // holderBody is the request of an extend or a release.

@@ -113,7 +113,7 @@ func (c *Client) lock(ctx, parent context.Context, s *session, key string, optio
 	return l, nil
 }
 
-// Key returns the lock's key. With several keys, it is the first in byte order.
+// Key returns the lock's key: the granted member of a pool, or the first of several keys in byte order.
 func (l *Lock) Key() string { return l.grant.Key }
 
 // UUID identifies the holder. Keep it secret: it authorizes extending and releasing the lock.

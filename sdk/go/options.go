@@ -30,6 +30,7 @@ type Option func(*terms) error
 type terms struct {
 	Key       string          `json:"key,omitempty"`
 	Keys      []string        `json:"keys,omitempty"`
+	AnyOf     []string        `json:"anyOf,omitempty"`
 	UUID      string          `json:"uuid"`
 	Lease     int64           `json:"lease,omitempty"`
 	Session   string          `json:"session,omitempty"`
@@ -42,11 +43,12 @@ type terms struct {
 	LockDelay int64           `json:"lockDelay,omitempty"`
 	FIFO      bool            `json:"fifo,omitempty"`
 
-	keys    []string // With the prefix, sorted and unique.
-	wait    time.Duration
-	overlap time.Duration // See [transport.Call].
-	session *session
-	ownUUID bool // The uuid is the caller's, and may have held the lock before.
+	keys             []string // With the prefix, sorted and unique. Once a pool is granted, only its member.
+	needsAll, isPool bool
+	wait             time.Duration
+	overlap          time.Duration // See [transport.Call].
+	session          *session
+	ownUUID          bool // The uuid is the caller's, and may have held the lock before.
 
 	waitsForDeadline bool // The wait comes from the context.
 }
@@ -84,7 +86,15 @@ func WithWait(wait time.Duration) Option {
 // WithKeys acquires further keys with the first, all together or not at all. The grant has one lease
 // and one fencing token, is exclusive, and has at most 64 keys. Duplicates are ignored.
 func WithKeys(keys ...string) Option {
-	return func(t *terms) error { t.keys = append(t.keys, keys...); return nil }
+	return func(t *terms) error { t.keys, t.needsAll = append(t.keys, keys...), true; return nil }
+}
+
+// WithAnyOf makes the call's key and these keys a pool, and acquires any one free member.
+// [Lock.Key] or [Grant.Key] names the member, whose lock is an ordinary exclusive lock. A pool has at
+// most 64 keys, of 4,096 bytes in all. It cannot be combined with [WithKeys], [WithShared] or
+// [WithPermits]. Duplicates are ignored, so a slice can be passed as pool[0] and WithAnyOf(pool...).
+func WithAnyOf(keys ...string) Option {
+	return func(t *terms) error { t.keys, t.isPool = append(t.keys, keys...), true; return nil }
 }
 
 // WithShared acquires a read lock, which other shared holders can hold at the same time.
@@ -164,6 +174,9 @@ func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*t
 			return nil, err
 		}
 	}
+	if t.isPool && (t.needsAll || t.Mode != "" || t.Limit > 0) {
+		return nil, invalid("WithAnyOf cannot be combined with WithKeys, WithShared or WithPermits")
+	}
 	for i, key := range t.keys {
 		var err error
 		if t.keys[i], err = c.qualify(key); err != nil {
@@ -171,15 +184,27 @@ func (c *Client) newTerms(ctx context.Context, key string, options []Option) (*t
 		}
 	}
 	slices.Sort(t.keys)
-	if t.keys = slices.Compact(t.keys); len(t.keys) == 1 {
+	switch t.keys = slices.Compact(t.keys); {
+	case len(t.keys) == 1:
 		t.Key = t.keys[0]
-	} else {
+	case t.isPool:
+		t.AnyOf = t.keys
+	default:
 		t.Keys = t.keys
 	}
 	if t.ownUUID = t.UUID != ""; !t.ownUUID {
 		t.UUID = transport.RandomID()
 	}
 	return t, nil
+}
+
+// narrowTo replaces a pool with its granted member. It fails if the key is no member.
+func (t *terms) narrowTo(member string) error {
+	if !slices.Contains(t.AnyOf, member) {
+		return notUnderstood()
+	}
+	t.keys = []string{member}
+	return nil
 }
 
 // qualify adds the prefix to a key. The server checks the other rules for keys.

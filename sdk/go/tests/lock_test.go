@@ -154,6 +154,7 @@ func TestWrongArgumentsFailWithoutARequest(t *testing.T) {
 		"maximum hold":   lock(evermind.WithMaxHold(evermind.Forever)),
 		"wait":           lock(evermind.WithWait(-1)),
 		"permits":        lock(evermind.WithPermits(3, 2)),
+		"pool and keys":  errorOf(client.Lock(ctx, "a", evermind.WithAnyOf("b"), evermind.WithKeys("c"))),
 		"metadata":       lock(evermind.WithMetadata(t.Name)),
 		"uuid":           lock(evermind.WithUUID("")),
 		"no function":    client.Do(ctx, "k", nil),

@@ -13,7 +13,7 @@ type command struct {
 	ID, Op, Of, Until, Inside, Session    string
 	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
-	Endpoints, Keys                       []string
+	Endpoints, Keys, AnyOf                []string
 	Lease, MaxHold, By, TTL, Timeout      float64
 	Wait                                  any
 	Limit                                 int
@@ -57,6 +57,9 @@ func (c *command) terms() (key string, options []evermind.Option) {
 	add(c.UUID != "", evermind.WithUUID(c.UUID))
 	add(c.Mode == "shared", evermind.WithShared())
 	add(c.Limit != 0, evermind.WithPermits(1, c.Limit))
+	if c.AnyOf != nil {
+		return c.AnyOf[0], append(options, evermind.WithAnyOf(c.AnyOf...))
+	}
 	if c.Keys != nil {
 		return c.Keys[0], append(options, evermind.WithKeys(c.Keys[1:]...))
 	}
