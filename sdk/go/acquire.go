@@ -103,7 +103,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 	}
 	g := Grant{Key: key, UUID: t.UUID, Token: body.FencingToken, started: started}
 	g.ExpiresIn, g.waited = fromMs(*body.ExpiresIn), fromMs(*body.Waited)
-	g.deadline = reply.Sent.Deadline(g.waited + g.ExpiresIn)
+	g.countFrom(reply.Sent)
 	if body.FenceFrom != nil {
 		g.FenceFrom = *body.FenceFrom
 	} else if t.Limit == 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evermind.sh/evermind/internal/clock"
+	"evermind.sh/evermind/internal/lease"
 	"evermind.sh/evermind/internal/transport"
 )
 
@@ -22,18 +23,28 @@ type Grant struct {
 	Token int64
 	// FenceFrom is the lowest token that is still valid. See [Lock.FenceFrom]. Only an acquire sets it.
 	FenceFrom int64
-	// ExpiresIn is the remaining lease when the cluster responded. Rely only on [Grant.Remaining].
+	// ExpiresIn is the remaining lease when the cluster responded, and 366 days without expiry.
+	// Rely only on [Grant.Remaining].
 	ExpiresIn time.Duration
 
 	waited   time.Duration
 	started  clock.Moment // Before the first request of the operation.
 	deadline clock.Moment
+	end      clock.Moment // The earliest end of the lease. It is after the deadline if the lease is long.
+}
+
+// countFrom sets the deadline and the end for a request that was sent at this moment.
+func (g *Grant) countFrom(sent clock.Moment) {
+	g.deadline = sent.Deadline(g.waited + min(g.ExpiresIn, lease.TrustMax))
+	g.end = sent.Deadline(g.waited + g.ExpiresIn)
 }
 
 // Remaining returns the time for which the lock is guaranteed to be held, unless it is released. It
 // counts from before the request, allows 1 % for clock drift, and is negative after the deadline.
 // The wall clock counts too, because the monotonic clock stops while the machine sleeps: setting the
 // wall clock forward shortens the result until the next extend.
+//
+// The result is below 24 h even for a longer lease, and ignores later calls of [Client.SetLease].
 func (g Grant) Remaining() time.Duration { return g.deadline.Left() }
 
 // String describes the grant without its uuid.
@@ -61,20 +72,38 @@ type holderBody struct {
 	UUID     string `json:"uuid"`
 	ExtendBy int64  `json:"extendBy,omitempty"`
 	After    int64  `json:"after,omitempty"`
+	leaseFields
 }
 
-// Extend adds to the remaining lease of a [Grant], which may not exceed 24 h. It fails with
+// Extend adds to the remaining lease of a [Grant], which has the bounds of [WithLease]. It fails with
 // [ErrNotFound], [ErrNotOwner] or [ErrLockLost] if uuid no longer holds the lock.
 func (c *Client) Extend(ctx context.Context, key, uuid string, by time.Duration) (Grant, error) {
 	qualified, err := c.qualify(key)
 	if err != nil {
 		return Grant{}, err
 	}
-	byMs, err := toMs("the extension", by, time.Millisecond, day)
+	byMs, err := toMs("the extension", by, time.Millisecond, leaseMax)
 	if err != nil {
 		return Grant{}, err
 	}
 	g, _, err := c.extend(ctx, holderBody{Key: qualified, UUID: uuid, ExtendBy: byMs}, 0)
+	return g, err
+}
+
+// SetLease sets the remaining lease of a [Grant], shorter or longer, within the bounds of [WithLease].
+// It fails like [Client.Extend]. The request may take effect without a response: from the start of
+// the call, rely only on the shorter of the old and the new time. Do not pass the uuid of a [Lock],
+// which would not learn of a shorter lease.
+func (c *Client) SetLease(ctx context.Context, key, uuid string, remaining time.Duration) (Grant, error) {
+	qualified, err := c.qualify(key)
+	if err != nil {
+		return Grant{}, err
+	}
+	fields, err := newLeaseFields(remaining)
+	if err != nil {
+		return Grant{}, err
+	}
+	g, _, err := c.extend(ctx, holderBody{Key: qualified, UUID: uuid, leaseFields: fields}, 0)
 	return g, err
 }
 
@@ -97,7 +126,7 @@ func (c *Client) extend(ctx context.Context, request holderBody, hedge time.Dura
 	}
 	g := Grant{Key: strings.TrimPrefix(request.Key, c.prefix), UUID: request.UUID, Token: body.FencingToken}
 	g.ExpiresIn = fromMs(*body.ExpiresIn)
-	g.deadline = reply.Sent.Deadline(g.ExpiresIn)
+	g.countFrom(reply.Sent)
 	return g, 0, nil
 }
 

@@ -23,6 +23,8 @@ type hold struct {
 	expiry  atomic.Int64  // The estimated end of the lease in the cluster, on the monotonic clock.
 	renewed atomic.Int64  // The monotonic time at which the last renewal began.
 
+	leaseEnd atomic.Pointer[clock.Moment] // The earliest end, by the last successful response.
+
 	ended atomic.Bool // Lost, or its release has begun.
 	loss  atomic.Pointer[error]
 
@@ -40,6 +42,7 @@ func (h *hold) acquire(ctx, parent context.Context) (err error) {
 		return err
 	}
 	h.expiry.Store(int64(clock.Mono() + h.grant.ExpiresIn))
+	h.leaseEnd.Store(&h.grant.end)
 	h.keeper = &lease.Keeper{
 		Period: h.terms.lease(), Renew: h.renew, Expired: h.expire,
 		Tasks: &h.client.tasks, Monitor: &h.client.monitor,
@@ -72,21 +75,26 @@ func (h *hold) register(parent context.Context) error {
 
 // renew extends the lease by the time used, so that at most one lease remains.
 func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, error) {
-	began := clock.Mono()
+	now := clock.Now()
+	began := now.Mono
 	h.renewed.Store(int64(began))
 	unused := max(0, time.Duration(h.expiry.Load())-began)
-	// The server refuses a remaining lease above 24 h.
-	by := min(h.keeper.Period, day-time.Minute) - unused
+	by := min(h.keeper.Period, h.leaseLimit()-time.Minute) - unused
 	request := holderBody{Key: h.terms.keys[0], UUID: h.grant.UUID, ExtendBy: max(1, by.Milliseconds())}
 	g, possible, err := h.client.extend(ctx, request, hedge)
 	if 0 < possible && possible < request.ExtendBy {
 		request.ExtendBy = possible
 		g, _, err = h.client.extend(ctx, request, hedge)
 	}
+	if e, ok := err.(*Error); ok && e.Code == "max_hold" && h.keeper.IsLong() {
+		// Only the holder gets this refusal, so it confirms the lock.
+		return clock.Earlier(*h.leaseEnd.Load(), now.Deadline(lease.TrustMax)), nil
+	}
 	if err == nil && g.Token != h.grant.Token {
 		err = &Error{Code: "grant_ended", Message: "its uuid has another grant"}
 	}
 	if err == nil {
+		h.leaseEnd.Store(&g.end)
 		// The response only bounds the end. Counting from its arrival would shorten the next lease by
 		// its delay, which is seconds in a busy process.
 		expected := began + unused + fromMs(request.ExtendBy)
@@ -95,6 +103,14 @@ func (h *hold) renew(ctx context.Context, hedge time.Duration) (clock.Moment, er
 		h.expire(err)
 	}
 	return g.deadline, err
+}
+
+// leaseLimit returns the longest remaining lease that the server is certain to allow.
+func (h *hold) leaseLimit() time.Duration {
+	if h.terms.lease() > day {
+		return leaseMax
+	}
+	return day
 }
 
 func (h *hold) left() time.Duration {
@@ -131,7 +147,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	if s != nil && s.ctx.Err() != nil {
 		return h.lose(context.Cause(s.ctx))
 	}
-	call := releaseCall(h.terms.keys[0], h.grant.UUID, after)
+	call := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()))
 	call.Operation = c.transport.Begin(call)
 	r := &release{
 		client: c, call: call, session: s, subject: h.grant.Key,

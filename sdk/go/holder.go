@@ -23,6 +23,8 @@ type Holder struct {
 	Metadata json.RawMessage
 	// ExpiresIn is the remaining lease when the cluster responded.
 	ExpiresIn time.Duration
+	// NoExpiry is true if the lease never expires. ExpiresIn is then 366 days.
+	NoExpiry bool
 	// HeldFor is the time since the grant. Only [Client.Get] sets it.
 	HeldFor time.Duration
 	// Waiting is the length of the lock's queue.
@@ -37,7 +39,7 @@ type lockView struct {
 	FencingToken, ExpiresIn, HeldFor int64
 	Metadata                         json.RawMessage
 	Waiting                          int
-	Released                         bool
+	Released, NoExpiry               bool
 	Delay                            *int64 // Set if the lease has expired, and only the lock delay is left.
 	Holders                          []lockView
 }
@@ -46,6 +48,7 @@ func (v *lockView) holder(prefix string) *Holder {
 	return &Holder{
 		Key: strings.TrimPrefix(v.Key, prefix), Token: v.FencingToken, Owner: v.Owner, Metadata: v.Metadata,
 		ExpiresIn: fromMs(v.ExpiresIn), HeldFor: fromMs(v.HeldFor), Waiting: v.Waiting, Released: v.Released,
+		NoExpiry: v.NoExpiry,
 	}
 }
 

@@ -13,11 +13,12 @@ import (
 )
 
 // Forever makes [WithWait] wait until the lock is granted or the context is done. The acquire is
-// retried through an outage of any length.
+// retried through an outage of any length. For [WithLease] and [Client.SetLease] it means no expiry.
 const Forever time.Duration = math.MaxInt64
 
 const (
 	day                       = 24 * time.Hour
+	leaseMax                  = 366 * day
 	defaultLease, defaultWait = 10 * time.Second, 5 * time.Second
 	// A wait until a context's deadline ends up to this much earlier, so that its refusal arrives.
 	refusalMargin = 250 * time.Millisecond
@@ -28,11 +29,11 @@ type Option func(*terms) error
 
 // terms is the body of an acquire, and its wait. Times in the body are in ms.
 type terms struct {
-	Key       string          `json:"key,omitempty"`
-	Keys      []string        `json:"keys,omitempty"`
-	AnyOf     []string        `json:"anyOf,omitempty"`
-	UUID      string          `json:"uuid"`
-	Lease     int64           `json:"lease,omitempty"`
+	Key   string   `json:"key,omitempty"`
+	Keys  []string `json:"keys,omitempty"`
+	AnyOf []string `json:"anyOf,omitempty"`
+	UUID  string   `json:"uuid"`
+	leaseFields
 	Session   string          `json:"session,omitempty"`
 	Owner     string          `json:"owner,omitempty"`
 	Metadata  json.RawMessage `json:"metadata,omitempty"`
@@ -53,13 +54,36 @@ type terms struct {
 	waitsForDeadline bool // The wait comes from the context.
 }
 
-func (t *terms) lease() time.Duration { return cmp.Or(fromMs(t.Lease), defaultLease) }
+// leaseFields is the lease in the body of an acquire or an extend.
+type leaseFields struct {
+	Lease    int64 `json:"lease,omitempty"`
+	NoExpiry bool  `json:"noExpiry,omitempty"`
+}
 
-// WithLease sets the time after which the lock expires without a renewal: up to 24 h. The default
-// is 10 s. A lock of a [Session] has no lease.
+func newLeaseFields(lease time.Duration) (leaseFields, error) {
+	if lease == Forever {
+		return leaseFields{NoExpiry: true}, nil
+	}
+	ms, err := toMs("the lease", lease, time.Millisecond, leaseMax)
+	return leaseFields{Lease: ms}, err
+}
+
+// lease returns the longest lease for a lock without expiry, as the server does.
+func (t *terms) lease() time.Duration {
+	if t.NoExpiry {
+		return leaseMax
+	}
+	return cmp.Or(fromMs(t.Lease), defaultLease)
+}
+
+// WithLease sets the time after which the lock expires without a renewal: 1 ms to 366 days, or
+// [Forever]. The default is 10 s. A lock of a [Session] has no lease.
+//
+// A lease above 24 h needs an exclusive lock, and an API key with the permission "hold". Such a [Lock]
+// is confirmed every minute, and is lost after 24 h without a confirmation.
 func WithLease(lease time.Duration) Option {
 	return func(t *terms) (err error) {
-		t.Lease, err = toMs("the lease", lease, time.Millisecond, day)
+		t.leaseFields, err = newLeaseFields(lease)
 		return err
 	}
 }
@@ -118,10 +142,11 @@ func WithFIFO() Option {
 	return func(t *terms) error { t.FIFO = true; return nil }
 }
 
-// WithMaxHold ends the lock at most this long after the grant, despite renewals: from the lease to 24 h.
+// WithMaxHold ends the lock at most this long after the grant, despite renewals: from the lease to
+// 366 days.
 func WithMaxHold(limit time.Duration) Option {
 	return func(t *terms) (err error) {
-		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, day)
+		t.MaxHold, err = toMs("the maximum hold time", limit, time.Millisecond, leaseMax)
 		return err
 	}
 }

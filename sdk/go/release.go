@@ -172,8 +172,14 @@ func isUndecided(reply *transport.Reply) bool {
 
 func releaseCall(key, uuid string, after time.Duration) transport.Call {
 	// A value that the server refuses would leave the lock held.
-	afterMs, _ := toMs("", min(max(after, 0), day), 0, day)
-	return transport.Call{Path: transport.Release, Body: encode(holderBody{Key: key, UUID: uuid, After: afterMs})}
+	afterMs, _ := toMs("", min(max(after, 0), leaseMax), 0, leaseMax)
+	body := holderBody{Key: key, UUID: uuid, After: afterMs}
+	call := transport.Call{Path: transport.Release, Body: encode(body)}
+	// An older cluster has no lease above 24 h, so the shorter delay has the same effect there.
+	if older := (holderBody{Key: key, UUID: uuid, After: min(afterMs, day.Milliseconds())}); older != body {
+		call.Fallback = encode(older)
+	}
+	return call
 }
 
 // sendRelease releases a lock or closes a session.

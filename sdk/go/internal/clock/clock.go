@@ -39,6 +39,9 @@ func (m Moment) Deadline(span time.Duration) Moment {
 	return Moment{Mono: m.Mono + span, Wall: m.Wall + span}
 }
 
+// Earlier returns the earlier time on each clock.
+func Earlier(a, b Moment) Moment { return Moment{Mono: min(a.Mono, b.Mono), Wall: min(a.Wall, b.Wall)} }
+
 // Left returns the time until m, by the clock that reaches it first. It is negative after m.
 func (m Moment) Left() time.Duration {
 	now := Now()

@@ -14,8 +14,8 @@ type command struct {
 	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
 	Endpoints, Keys, AnyOf                []string
-	Lease, MaxHold, By, TTL, Timeout      float64
-	Wait                                  any
+	MaxHold, By, TTL, Timeout             float64
+	Lease, Wait                           any
 	Limit                                 int
 	Fail, Snapshot, Spawned, Telemetry    bool
 	AsyncRelease                          *bool
@@ -39,6 +39,13 @@ func (d *driver) handle(id string) *handle {
 
 func duration(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
 
+func orForever(value any) time.Duration {
+	if ms, ok := value.(float64); ok {
+		return duration(ms)
+	}
+	return evermind.Forever
+}
+
 func remaining(of interface{ Remaining() time.Duration }) float64 {
 	return float64(of.Remaining()) / float64(time.Millisecond)
 }
@@ -49,10 +56,8 @@ func (c *command) terms() (key string, options []evermind.Option) {
 			options = append(options, option)
 		}
 	}
-	wait, timed := c.Wait.(float64)
-	add(timed, evermind.WithWait(duration(wait)))
-	add(c.Wait == "forever", evermind.WithWait(evermind.Forever))
-	add(c.Lease != 0, evermind.WithLease(duration(c.Lease)))
+	add(c.Wait != nil, evermind.WithWait(orForever(c.Wait)))
+	add(c.Lease != nil, evermind.WithLease(orForever(c.Lease)))
 	add(c.MaxHold != 0, evermind.WithMaxHold(duration(c.MaxHold)))
 	add(c.UUID != "", evermind.WithUUID(c.UUID))
 	add(c.Mode == "shared", evermind.WithShared())
@@ -96,6 +101,10 @@ func (d *driver) run(ctx context.Context, c *command) (result fields, err error)
 		g, err := d.client.Acquire(ctx, key, options...)
 		return fields{"key": g.Key, "fencingToken": g.Token, "uuid": g.UUID, "remaining": remaining(g)}, err
 	case "extend":
+		if c.Lease != nil {
+			g, err := d.client.SetLease(ctx, key, c.UUID, orForever(c.Lease))
+			return fields{"remaining": remaining(g)}, err
+		}
 		g, err := d.client.Extend(ctx, key, c.UUID, duration(c.By))
 		return fields{"remaining": remaining(g)}, err
 	case "release":

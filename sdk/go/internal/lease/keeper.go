@@ -12,7 +12,13 @@ import (
 	"evermind.sh/evermind/internal/tasks"
 )
 
+// TrustMax is the longest time for which a response is trusted. The hold-off after a restore covers no
+// longer lease.
+const TrustMax = 24 * time.Hour
+
 const (
+	// The interval at which a longer lease is confirmed, so that its holder learns of a forced release.
+	confirmEvery = time.Minute
 	// Renewals start at multiples of this time, or of 1 % of the lease, so that they share batches.
 	gridMax = 100 * time.Millisecond
 	// The delay after a failed renewal.
@@ -36,14 +42,15 @@ type Keeper struct {
 	// Monitor reports jumps of the wall clock.
 	Monitor *Monitor
 
-	mu       sync.Mutex
-	deadline clock.Moment
-	timer    *time.Timer
-	stopped  bool
-	renewal  *renewal      // The renewal in progress.
-	failure  error         // The error of the last renewal.
-	againAt  time.Duration // The earliest monotonic time of the next renewal.
-	doubted  time.Duration // The monotonic time at which only the wall clock had passed, or 0.
+	mu        sync.Mutex
+	deadline  clock.Moment
+	confirmAt clock.Moment // The next renewal of a long lease.
+	timer     *time.Timer
+	stopped   bool
+	renewal   *renewal      // The renewal in progress.
+	failure   error         // The error of the last renewal.
+	againAt   time.Duration // The earliest monotonic time of the next renewal.
+	doubted   time.Duration // The monotonic time at which only the wall clock had passed, or 0.
 }
 
 type renewal struct {
@@ -55,7 +62,7 @@ type renewal struct {
 // closed when the renewal has succeeded or failed. Otherwise it returns nil.
 func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	k.mu.Lock()
-	k.deadline = deadline
+	k.setDeadline(deadline)
 	if !k.stopped {
 		k.Monitor.add(k)
 	}
@@ -68,6 +75,16 @@ func (k *Keeper) Start(deadline clock.Moment) <-chan struct{} {
 	}
 	return k.renewal.done
 }
+
+func (k *Keeper) setDeadline(deadline clock.Moment) {
+	k.deadline = deadline
+	if k.IsLong() {
+		k.confirmAt = clock.Now().Deadline(confirmEvery)
+	}
+}
+
+// IsLong returns true if the lease is longer than [TrustMax].
+func (k *Keeper) IsLong() bool { return k.Period > TrustMax }
 
 // Left returns the time until the deadline.
 func (k *Keeper) Left() time.Duration {
@@ -137,8 +154,7 @@ func (k *Keeper) advance() bool {
 		pause = min(k.doubted+doubtMax, k.deadline.Mono) - now
 	}
 	if k.Renew != nil && k.renewal == nil {
-		// Two thirds of the lease leave time for more attempts, and for a node that hangs.
-		if due := max(left-k.Period*2/3, k.againAt-now); due > 0 {
+		if due := max(k.untilRenewal(left), k.againAt-now); due > 0 {
 			grid := min(gridMax, k.Period/100)
 			pause = min(pause, (now+due+grid).Truncate(grid)-now)
 		} else {
@@ -151,6 +167,14 @@ func (k *Keeper) advance() bool {
 		k.timer.Reset(pause)
 	}
 	return true
+}
+
+func (k *Keeper) untilRenewal(left time.Duration) time.Duration {
+	if k.IsLong() && left > 0 {
+		return k.confirmAt.Left()
+	}
+	// Two thirds of the lease leave time for more attempts, and for a node that hangs.
+	return left - k.Period*2/3
 }
 
 // renew starts a renewal, which replaces the one in progress.
@@ -171,7 +195,7 @@ func (k *Keeper) renew(hedge time.Duration) {
 			if now := clock.Mono(); err != nil {
 				k.againAt = now + renewAgain
 			} else if now < k.deadline.Mono { // An expiry is final, even if no timer has seen it.
-				k.deadline = deadline
+				k.setDeadline(deadline)
 			}
 		}
 		k.mu.Unlock()
