@@ -29,7 +29,7 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker returns a Locker that keeps each lock for at least minHold, 1 s to 12 h, even if the job
+// NewLocker returns a Locker that keeps each lock for at least minHold, 1 s to 366 days, even if the job
 // returns earlier or its process crashes. Otherwise a scheduler whose clock is behind would find the
 // lock free, and run a short job again.
 //
@@ -37,13 +37,13 @@ var _ gocron.Locker = (*Locker)(nil)
 // well below the job's interval: a tick is skipped while the lock is held.
 //
 // The options apply to every lock, for example [evermind.WithOwner]. The lease is always minHold or
-// 10 s, whichever is longer.
+// 10 s, whichever is longer. Above 24 h, the API key needs the permission "hold".
 func NewLocker(client *evermind.Client, minHold time.Duration, options ...evermind.Option) (*Locker, error) {
 	switch {
 	case client == nil:
 		return nil, fmt.Errorf("%w: a locker needs a client", evermind.ErrInvalid)
-	case minHold < time.Second || minHold > 12*time.Hour:
-		return nil, fmt.Errorf("%w: minHold must be 1 s to 12 h, not %v; use half the job's interval", evermind.ErrInvalid, minHold)
+	case minHold < time.Second || minHold > 366*24*time.Hour:
+		return nil, fmt.Errorf("%w: minHold must be 1 s to 366 days, not %v; use half the job's interval", evermind.ErrInvalid, minHold)
 	}
 	// A delayed release never outlasts the lease, so the lease must cover minHold.
 	options = append(slices.Clone(options), evermind.WithLease(max(minHold, defaultLease)))

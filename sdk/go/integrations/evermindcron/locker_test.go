@@ -108,7 +108,7 @@ func TestWrongArguments(t *testing.T) {
 	client := server.Client(t)
 	_, noClient := evermindcron.NewLocker(nil, time.Minute)
 	_, noUnit := evermindcron.NewLocker(client, 30)
-	_, tooLong := evermindcron.NewLocker(client, 24*time.Hour)
+	_, tooLong := evermindcron.NewLocker(client, 367*24*time.Hour)
 	_, noKey := evermindcron.NewElector(client, "")
 	for i, err := range []error{noClient, noUnit, tooLong, noKey} {
 		if !errors.Is(err, evermind.ErrInvalid) {
