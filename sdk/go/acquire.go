@@ -116,7 +116,7 @@ func (c *Client) sendAcquire(ctx context.Context, t *terms, wait, timeout time.D
 // supersedes the operation of the acquire, so that a delayed acquire is not granted afterwards.
 func (c *Client) cleanUp(ctx context.Context, t *terms, operation *transport.Operation, err error) {
 	operation.Supersede()
-	call := releaseCall(t.keys[0], t.UUID, 0)
+	call := releaseCall(t.keys[0], t.UUID, 0, nil)
 	call.Operation = operation
 	expiry := clock.Mono() + max(t.lease(), releaseMin)
 	r := &release{client: c, call: call, session: t.session, expiry: expiry, isQuiet: true}

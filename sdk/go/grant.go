@@ -68,10 +68,12 @@ type grantBody struct {
 
 // holderBody is the request of an extend or a release.
 type holderBody struct {
-	Key      string `json:"key"`
-	UUID     string `json:"uuid"`
-	ExtendBy int64  `json:"extendBy,omitempty"`
-	After    int64  `json:"after,omitempty"`
+	Key            string `json:"key"`
+	UUID           string `json:"uuid"`
+	ExtendBy       int64  `json:"extendBy,omitempty"`
+	After          int64  `json:"after,omitempty"`
+	Outcome        string `json:"outcome,omitempty"`
+	OutcomeMessage string `json:"outcomeMessage,omitempty"`
 	leaseFields
 }
 
@@ -140,14 +142,23 @@ func (c *Client) Release(ctx context.Context, key, uuid string) error {
 // ReleaseAfter is like [Client.Release], but no client can acquire the lock for the time after, or
 // until the lease expires if that is earlier. The call does not wait. 0 or less has no effect.
 func (c *Client) ReleaseAfter(ctx context.Context, key, uuid string, after time.Duration) error {
+	return c.release(ctx, key, uuid, after, nil)
+}
+
+// ReleaseWithOutcome is like [Client.ReleaseAfter], and records outcome in the lock's history.
+func (c *Client) ReleaseWithOutcome(ctx context.Context, key, uuid string, after time.Duration, outcome Outcome) error {
+	return c.release(ctx, key, uuid, after, &outcome)
+}
+
+func (c *Client) release(ctx context.Context, key, uuid string, after time.Duration, outcome *Outcome) error {
 	qualified, err := c.qualify(key)
 	if err != nil {
 		return err
 	}
 	c.tasks.Enter() // Closing the client waits for the release.
 	defer c.tasks.Leave()
-	reply, err := c.sendRelease(ctx, releaseCall(qualified, uuid, after))
-	err = outcome(&reply, err)
+	reply, err := c.sendRelease(ctx, releaseCall(qualified, uuid, after, outcome))
+	err = releaseError(&reply, err)
 	c.telemetry.emit(ctx, HookEvent{Kind: HookRelease, Key: key, Err: err})
 	return err
 }

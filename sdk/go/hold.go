@@ -28,6 +28,7 @@ type hold struct {
 	ended atomic.Bool // Lost, or its release has begun.
 	loss  atomic.Pointer[error]
 
+	outcome   atomic.Pointer[Outcome]
 	unlocking sync.Once
 	unlockErr error
 	unlocked  chan struct{}
@@ -147,7 +148,7 @@ func (h *hold) release(ctx context.Context, after time.Duration, isAsync bool) (
 	if s != nil && s.ctx.Err() != nil {
 		return h.lose(context.Cause(s.ctx))
 	}
-	call := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()))
+	call := releaseCall(h.terms.keys[0], h.grant.UUID, min(after, h.leaseLimit()), h.outcome.Load())
 	call.Operation = c.transport.Begin(call)
 	r := &release{
 		client: c, call: call, session: s, subject: h.grant.Key,

@@ -49,7 +49,7 @@ func (c *Client) TryLock(ctx context.Context, key string, options ...Option) (*L
 // error, because the work is done and the lease expires.
 //
 // Do returns when the leader has checked and ordered the release, possibly before its commit. See
-// [Config.DisableAsyncRelease].
+// [Config.DisableAsyncRelease]. The release records [OutcomeOf] the result of fn in the lock's history.
 func (c *Client) Do(ctx context.Context, key string, fn func(context.Context, *Lock) error, options ...Option) error {
 	return c.do(ctx, nil, key, fn, options)
 }
@@ -62,7 +62,9 @@ func (c *Client) do(ctx context.Context, s *session, key string, fn func(context
 	if err != nil {
 		return err
 	}
+	outcome := Outcome{Failed: true, Message: "panic"} // Unless fn returns.
 	defer func() {
+		l.conclude(outcome)
 		unlockErr := l.unlock(l.ctx, 0, c.releasesAsync)
 		switch {
 		case !errors.Is(unlockErr, ErrLockLost) || errors.Is(err, ErrLockLost):
@@ -73,9 +75,12 @@ func (c *Client) do(ctx context.Context, s *session, key string, fn func(context
 		}
 	}()
 	if l.Remaining() <= 0 { // The hook may have been slow.
-		return l.lose(errors.New("it ended before the function started"))
+		err = l.lose(errors.New("it ended before the function started"))
+	} else {
+		err = fn(l.ctx, l)
 	}
-	return fn(l.ctx, l)
+	outcome = OutcomeOf(err)
+	return err
 }
 
 // lock acquires within ctx. The context of the lock descends from parent.

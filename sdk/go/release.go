@@ -70,7 +70,7 @@ func (r *release) run(ctx context.Context) (isGone bool, err error) {
 	if isUndecided(&reply) {
 		r.background(ctx, err)
 	} else {
-		r.end(outcome(&reply, err))
+		r.end(releaseError(&reply, err))
 	}
 	return releasedEarlier(&reply, err), err
 }
@@ -108,7 +108,7 @@ func (r *release) repeat(ctx context.Context, err error) error {
 		}
 		var reply transport.Reply
 		if reply, err = r.send(ctx, timeout); !isUndecided(&reply) {
-			return outcome(&reply, err)
+			return releaseError(&reply, err)
 		}
 		select {
 		case <-time.After(min(pause, r.left())):
@@ -170,12 +170,16 @@ func isUndecided(reply *transport.Reply) bool {
 	return reply.Undecided() || reply.Status == http.StatusUnauthorized
 }
 
-func releaseCall(key, uuid string, after time.Duration) transport.Call {
+// releaseCall returns the request of a release. outcome may be nil.
+func releaseCall(key, uuid string, after time.Duration, outcome *Outcome) transport.Call {
 	// A value that the server refuses would leave the lock held.
 	afterMs, _ := toMs("", min(max(after, 0), leaseMax), 0, leaseMax)
 	body := holderBody{Key: key, UUID: uuid, After: afterMs}
+	if outcome != nil {
+		outcome.addTo(&body)
+	}
 	call := transport.Call{Path: transport.Release, Body: encode(body)}
-	// An older cluster has no lease above 24 h, so the shorter delay has the same effect there.
+	// An older cluster has no outcomes. It has no lease above 24 h either, so that delay is enough.
 	if older := (holderBody{Key: key, UUID: uuid, After: min(afterMs, day.Milliseconds())}); older != body {
 		call.Fallback = encode(older)
 	}
@@ -204,8 +208,8 @@ func releasedEarlier(reply *transport.Reply, err error) bool {
 	return reply.Forgotten && (errors.Is(err, ErrNotFound) || errors.Is(err, ErrNotOwner))
 }
 
-// outcome returns the error of a release, unless an earlier attempt explains it.
-func outcome(reply *transport.Reply, err error) error {
+// releaseError returns the error of a release, unless an earlier attempt explains it.
+func releaseError(reply *transport.Reply, err error) error {
 	if releasedEarlier(reply, err) {
 		return nil
 	}

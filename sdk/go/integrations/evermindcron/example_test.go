@@ -21,7 +21,7 @@ func ExampleLocker() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithGlobalJobOptions(locker.WithOutcomes()))
 	if err != nil {
 		log.Fatal(err)
 	}

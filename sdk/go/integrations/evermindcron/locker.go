@@ -13,6 +13,7 @@ import (
 
 	"evermind.sh/evermind"
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 )
 
 // defaultLease is the same as the client's.
@@ -72,6 +73,27 @@ func (l *Locker) Held(job string) *evermind.Lock {
 	value, _ := l.running.Load(job)
 	lock, _ := value.(*evermind.Lock)
 	return lock
+}
+
+// WithOutcomes returns a job option that records in the lock's history whether each run returned an
+// error, which gocron does not tell a locker. It sets the listeners AfterJobRuns and
+// AfterJobRunsWithError. A job has only one of each, so your own must call [Locker.RecordOutcome].
+func (l *Locker) WithOutcomes() gocron.JobOption {
+	return gocron.WithEventListeners(
+		gocron.AfterJobRuns(func(_ uuid.UUID, job string) { l.RecordOutcome(job, nil) }),
+		gocron.AfterJobRunsWithError(func(_ uuid.UUID, job string, err error) { l.RecordOutcome(job, err) }),
+	)
+}
+
+// RecordOutcome makes the release of a running job record [evermind.OutcomeOf] its error. A run whose
+// lock was lost has failed.
+func (l *Locker) RecordOutcome(job string, err error) {
+	if lock := l.Held(job); lock != nil {
+		if err == nil {
+			err = context.Cause(lock.Context())
+		}
+		lock.SetOutcome(evermind.OutcomeOf(err))
+	}
 }
 
 // A run is one execution of a job.

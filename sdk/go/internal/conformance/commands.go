@@ -13,6 +13,7 @@ type command struct {
 	ID, Op, Of, Until, Inside, Session    string
 	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
+	Outcome, OutcomeMessage               string
 	Endpoints, Keys, AnyOf                []string
 	MaxHold, By, TTL, Timeout             float64
 	Lease, Wait                           any
@@ -108,6 +109,10 @@ func (d *driver) run(ctx context.Context, c *command) (result fields, err error)
 		g, err := d.client.Extend(ctx, key, c.UUID, duration(c.By))
 		return fields{"remaining": remaining(g)}, err
 	case "release":
+		if c.Outcome != "" {
+			outcome := evermind.Outcome{Failed: c.Outcome == "failure", Message: c.OutcomeMessage}
+			return fields{}, d.client.ReleaseWithOutcome(ctx, key, c.UUID, 0, outcome)
+		}
 		return fields{}, d.client.Release(ctx, key, c.UUID)
 	case "get":
 		if _, err = d.client.Get(ctx, key); errors.Is(err, evermind.ErrNotFound) {

@@ -34,6 +34,7 @@ func run(ctx context.Context) error {
 	}
 	started := time.Now()
 	err = buildReport(lock.Context())
+	lock.SetOutcome(evermind.OutcomeOf(err))
 	return errors.Join(err, lock.UnlockAfter(ctx, minHold-time.Since(started)))
 }
 
