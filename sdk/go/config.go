@@ -104,8 +104,11 @@ func (c Config) apiKey() (*reload.Value[string], error) {
 	if key == "" && path != "" {
 		return load("API key", path, apiKeyParser())
 	}
-	if key == "" || !isVisibleASCII(key) {
-		return nil, invalid("the API key is missing or malformed; set Config.APIKey, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
+	if key == "" {
+		return nil, invalid("the API key is missing or empty; set Config.APIKey, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
+	}
+	if !isVisibleASCII(key) {
+		return nil, invalid("the API key must have only visible ASCII characters; check it for spaces and line breaks")
 	}
 	return reload.Constant(key), nil
 }
@@ -135,7 +138,10 @@ func apiKeyParser() func([]byte) (string, error) {
 	var current string
 	return func(content []byte) (string, error) {
 		key := string(bytes.TrimSpace(content))
-		if key == "" || !isVisibleASCII(key) {
+		if key == "" {
+			return "", errors.New("it is empty")
+		}
+		if !isVisibleASCII(key) {
 			return "", errors.New("it must contain one API key and nothing else")
 		}
 		// Generated keys have one prefix and one length.

@@ -2,6 +2,7 @@ package evermind
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -186,7 +187,11 @@ func (h *hold) expire(cause error) {
 
 // lose records a loss and returns its error. Only the first cause counts.
 func (h *hold) lose(cause error) error {
-	var err error = &Error{Code: "lock_lost", Message: "the " + h.grant.String() + " was lost", cause: cause}
+	message := "the " + h.grant.String() + " was lost"
+	if h.terms.lease() < time.Second { // Its unit is probably wrong.
+		message += fmt.Sprintf(" (its lease is only %d ms)", h.terms.Lease)
+	}
+	var err error = &Error{Code: "lock_lost", Message: message, cause: cause}
 	if h.loss.CompareAndSwap(nil, &err) {
 		h.end(err)
 		h.forget()

@@ -109,7 +109,7 @@ func (c *Client) lock(ctx, parent context.Context, s *session, key string, optio
 		err = cancelled(ctx)
 	}
 	if err == nil && l.Remaining() <= 0 {
-		err = l.lose(errors.New("its lease expired before the response arrived"))
+		err = l.lose(errors.New("it expired before the response arrived"))
 	}
 	if err != nil {
 		c.tasks.Go(func() { _ = l.Unlock(context.Background()) })

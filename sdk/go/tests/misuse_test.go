@@ -50,3 +50,13 @@ func TestWatcherPausesWithoutProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestLossNamesALeaseThatIsTooShort(t *testing.T) {
+	client := connect(t, servedBy(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"acquired":true,"released":true,"fencingToken":1,"expiresIn":0,"waited":0}`)
+	}))
+	_, err := client.Lock(ctx, "k", evermind.WithLease(30*time.Millisecond))
+	if err == nil || !strings.Contains(err.Error(), "lease is only 30 ms") {
+		t.Errorf("got %v", err)
+	}
+}
