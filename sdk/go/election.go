@@ -27,7 +27,8 @@ type Leader struct {
 // candidate takes over from a failed leader. An untrusted certificate counts as an outage, and is logged.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...Option) (lock *Lock, err error) {
 	moveOn := func(t *terms) error { t.overlap = candidateOverlap; return nil }
-	options = slices.Concat([]Option{WithOwner(value)}, options, []Option{WithWait(Forever), moveOn})
+	marker := WithMetadata(map[string]bool{"election": true}) // The console tells a standby by it.
+	options = slices.Concat([]Option{WithOwner(value), marker}, options, []Option{WithWait(Forever), moveOn})
 	err = c.persist(ctx, func() (err error) {
 		lock, err = c.Lock(ctx, name, options...)
 		return err

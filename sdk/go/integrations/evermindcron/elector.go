@@ -3,7 +3,6 @@ package evermindcron
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -39,7 +38,8 @@ func NewElector(client *evermind.Client, key string, options ...evermind.Option)
 	if client == nil || key == "" {
 		return nil, fmt.Errorf("%w: an election needs a client and a key", evermind.ErrInvalid)
 	}
-	return &Elector{client: client, key: key, options: slices.Clone(options), turn: make(chan struct{}, 1)}, nil
+	options = append([]evermind.Option{evermind.WithMetadata(map[string]bool{"election": true})}, options...)
+	return &Elector{client: client, key: key, options: options, turn: make(chan struct{}, 1)}, nil
 }
 
 // IsLeader returns nil if this candidate is the leader, or becomes it now. It fails with
