@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		name, value, _ := strings.Cut(variable, "=")
 		os.Setenv(name, value)
 	}
-	if client, err = evermind.New(evermind.Config{}); err != nil {
+	if client, err = evermind.New(evermind.Config{Timeout: 30 * time.Second}); err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()

@@ -112,10 +112,13 @@ func start(cmd *exec.Cmd, ready any) error {
 	return json.NewDecoder(stdout).Decode(ready)
 }
 
-// Client returns a new client of the cluster, which is closed when the test ends.
+// Client returns a new client of the cluster, which is closed when the test ends. Its default
+// timeout is 30 s, so that a busy machine fails no call.
 func (s *Server) Client(tb testing.TB) *evermind.Client {
 	tb.Helper()
-	client, err := evermind.New(s.Config)
+	config := s.Config
+	config.Timeout = cmp.Or(config.Timeout, 30*time.Second)
+	client, err := evermind.New(config)
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -75,7 +75,7 @@ func TestGoroutinesExcludeEachOtherWhileANodeIsKilled(t *testing.T) {
 		for range 4 {
 			results = append(results, background(func() (err error) {
 				for i := 0; i < rounds && err == nil; i++ {
-					err = client.Do(ctx, "counter", increment, evermind.WithWait(evermind.Forever))
+					err = client.Do(ctx, "counter", increment, evermind.WithLease(time.Minute), evermind.WithWait(evermind.Forever))
 				}
 				return err
 			}))

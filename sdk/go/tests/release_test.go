@@ -27,7 +27,7 @@ func TestTryOfAnyKeyOutlastsItsOwnAcceptedRelease(t *testing.T) {
 			return
 		case r.URL.Path == "/lock/release":
 			<-refused.Done()
-		case acquires.Add(1) == 2:
+		case r.URL.Path == "/lock/acquire" && acquires.Add(1) == 2:
 			defer refuse()
 		}
 		forward.ServeHTTP(w, r)

@@ -55,8 +55,16 @@ func TestLongJobKeepsItsLock(t *testing.T) {
 	started, finish := make(chan *evermind.Lock, 1), make(chan struct{})
 	a := start(t, locker, nil, func() { started <- locker.Held(job); <-finish }, job)
 	b := start(t, newLocker(t, minHold), nil, func() {}, job)
-	a.advance()
-	lock := receive(t, started)
+	var lock *evermind.Lock
+	for deadline := time.After(patience); lock == nil; {
+		a.advance()
+		select {
+		case lock = <-started:
+		case <-a.outcomes: // A slow response skips the tick.
+		case <-deadline:
+			t.Fatal("the job never ran")
+		}
+	}
 	for since := time.Now(); time.Since(since) < lease+time.Second; time.Sleep(time.Second) {
 		equal(t, "runs of the other scheduler", tick(b), 0)
 	}
