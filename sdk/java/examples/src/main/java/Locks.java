@@ -16,6 +16,7 @@ public class Locks {
       stopOnLoss(evermind);
       reenter(evermind);
       share(evermind);
+      usePool(evermind);
       useFuture(evermind);
       useSession(evermind);
     }
@@ -62,6 +63,12 @@ public class Locks {
     evermind.withLock(LockRequest.of("catalogue").shared(), lock -> write(lock));
     evermind.withLock(LockRequest.of("printers").semaphore(3), lock -> write(lock));
     evermind.withLock(LockRequest.of("account-7", "account-9"), lock -> write(lock));
+  }
+
+  static void usePool(Evermind evermind) throws InterruptedException {
+    try (HeldLock lock = evermind.lock(LockRequest.anyOf("staging/a", "staging/b"))) {
+      System.out.println("deploying to " + lock.key());
+    }
   }
 
   static void useFuture(Evermind evermind) {

@@ -65,7 +65,10 @@ record Command(JsonObject fields) {
   }
 
   LockRequest terms() {
-    LockRequest terms = LockRequest.of(fields.has("keys") ? texts("keys") : List.of(text("key")));
+    LockRequest terms =
+        fields.has("anyOf")
+            ? LockRequest.anyOf(texts("anyOf"))
+            : LockRequest.of(fields.has("keys") ? texts("keys") : List.of(text("key")));
     for (String name : fields.keySet()) {
       terms =
           switch (name) {

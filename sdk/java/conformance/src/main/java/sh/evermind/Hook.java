@@ -1,6 +1,7 @@
 package sh.evermind;
 
 import com.grack.nanojson.JsonObject;
+import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
 import sh.evermind.events.Telemetry;
@@ -9,10 +10,20 @@ import sh.evermind.events.Telemetry;
 record Hook(Command connect) implements Telemetry {
   @Override
   public Acquire acquireStarted(String key) {
-    return (waited, outcome) ->
+    return new Acquire() {
+      @Override
+      public void ended(Duration waited, String outcome) {
+        ended(key, waited, outcome);
+      }
+
+      @Override
+      public void ended(String member, Duration waited, String outcome) {
         report(
             "acquire",
-            Map.of("key", key, "waited", waited.toMillis(), "granted", outcome.equals("granted")));
+            Map.of(
+                "key", member, "waited", waited.toMillis(), "granted", outcome.equals("granted")));
+      }
+    };
   }
 
   @Override

@@ -47,6 +47,7 @@ public final class EvermindLock implements Lock {
   }
 
   EvermindLock(Locker locker, LockRequest request) {
+    Arguments.require(!request.isPool, "a pool is not reentrant; hint: use lock or withLock");
     this.locker = locker;
     this.request = request;
     request.keys.forEach(key -> Arguments.key(locker.core.prefix, key));

@@ -24,7 +24,10 @@ public sealed class Grant permits HeldLock {
     deadline = reply.deadline();
   }
 
-  /** Returns the first key of the request, without the client's prefix. */
+  /**
+   * Returns the granted member of a pool, or else the first key of the request, without the
+   * client's prefix.
+   */
   public final String key() {
     return acquisition.keys.get(0);
   }

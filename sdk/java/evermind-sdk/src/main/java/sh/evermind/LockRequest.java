@@ -29,6 +29,9 @@ import sh.evermind.internal.runtime.Durations;
 public final class LockRequest {
   final List<String> keys;
 
+  /** True if any one of several keys is enough. */
+  final boolean isPool;
+
   /** The fields of the API's request. */
   final Map<String, Object> fields;
 
@@ -37,8 +40,10 @@ public final class LockRequest {
 
   final String uuid;
 
-  private LockRequest(List<String> keys, Map<String, Object> fields, Duration wait, String uuid) {
+  private LockRequest(
+      List<String> keys, boolean isPool, Map<String, Object> fields, Duration wait, String uuid) {
     this.keys = keys;
+    this.isPool = isPool;
     this.fields = fields;
     this.wait = wait;
     this.uuid = uuid;
@@ -59,7 +64,21 @@ public final class LockRequest {
     keys.forEach(key -> Arguments.key("", key));
     List<String> distinct = List.copyOf(new LinkedHashSet<>(keys));
     Arguments.require(!distinct.isEmpty() && distinct.size() <= 64, "a lock needs 1 to 64 keys");
-    return new LockRequest(distinct, Map.of(), null, null);
+    return new LockRequest(distinct, false, Map.of(), null, null);
+  }
+
+  /** Like {@link #anyOf(Collection)}. */
+  public static LockRequest anyOf(String key, String... more) {
+    return anyOf(of(key, more).keys);
+  }
+
+  /**
+   * Requests any one free member of a pool: 1 to 64 keys, of 4,096 bytes in all. {@link Grant#key}
+   * names the member, whose lock is an ordinary exclusive lock. Duplicates are ignored.
+   */
+  public static LockRequest anyOf(Collection<String> keys) {
+    List<String> members = of(keys).keys;
+    return new LockRequest(members, members.size() > 1, Map.of(), null, null);
   }
 
   /** Sets the time for which a crashed holder blocks others: 1 ms to 24 h. The default is 10 s. */
@@ -73,12 +92,13 @@ public final class LockRequest {
    */
   public LockRequest withWait(Duration wait) {
     long ms = Arguments.millis("wait", wait, 0, Long.MAX_VALUE);
-    return new LockRequest(keys, fields, min(Duration.ofMillis(ms), Durations.FOREVER), uuid);
+    return new LockRequest(
+        keys, isPool, fields, min(Duration.ofMillis(ms), Durations.FOREVER), uuid);
   }
 
   /** Waits until the lock is granted, through outages of any length. */
   public LockRequest withUnlimitedWait() {
-    return new LockRequest(keys, fields, Durations.FOREVER, uuid);
+    return new LockRequest(keys, isPool, fields, Durations.FOREVER, uuid);
   }
 
   /** Requests a read lock, which other shared holders can hold at the same time. */
@@ -121,7 +141,7 @@ public final class LockRequest {
    * a failed holder may still be in progress. It does not apply after a release.
    */
   public LockRequest withLockDelay(Duration delay) {
-    Arguments.require(keys.size() == 1, "a lock delay needs a single key");
+    Arguments.require(keys.size() == 1 || isPool, "a lock delay needs a single key or a pool");
     return with("lockDelay", Arguments.millis("lockDelay", delay, 0, 60_000));
   }
 
@@ -152,16 +172,16 @@ public final class LockRequest {
    * adds a unique suffix, and so allows only 91 characters.
    */
   public LockRequest withUuid(String uuid) {
-    return new LockRequest(keys, fields, wait, Arguments.token("uuid", uuid, 128));
+    return new LockRequest(keys, isPool, fields, wait, Arguments.token("uuid", uuid, 128));
   }
 
   @Override
   public String toString() {
-    return "LockRequest" + keys;
+    return (isPool ? "LockRequest.anyOf" : "LockRequest") + keys;
   }
 
   Acquisition.Terms terms(Duration defaultWait) {
-    return new Acquisition.Terms(keys, fields, wait == null ? defaultWait : wait, uuid);
+    return new Acquisition.Terms(keys, isPool, fields, wait == null ? defaultWait : wait, uuid);
   }
 
   boolean hasLockDelay() {
@@ -184,7 +204,7 @@ public final class LockRequest {
   private LockRequest with(String name, Object value) {
     Map<String, Object> copy = new HashMap<>(fields);
     copy.put(name, value);
-    return new LockRequest(keys, copy, wait, uuid);
+    return new LockRequest(keys, isPool, copy, wait, uuid);
   }
 
   private void requireOneExclusiveKey(String kind, String conflict) {

@@ -57,8 +57,8 @@ public interface LockSource {
   EvermindLock reentrantLock(String key);
 
   /**
-   * Returns a {@link java.util.concurrent.locks.Lock} for the request, whose wait is ignored. Sends
-   * no request.
+   * Returns a {@link java.util.concurrent.locks.Lock} for the request, whose wait is ignored. It
+   * must not be a pool. Sends no request.
    */
   EvermindLock reentrantLock(LockRequest request);
 

@@ -1,6 +1,8 @@
 package sh.evermind;
 
 import java.util.Collections;
+import java.util.Objects;
+import java.util.stream.Stream;
 import sh.evermind.internal.lease.Core;
 
 /** The run of a routine under a lock. The scopes of a thread form a stack. */
@@ -25,6 +27,9 @@ final class Scope {
 
   /** Throws if the request cannot be granted before a routine of this thread has returned. */
   static void refuseDeadlock(Core core, LockRequest asked) {
+    if (asked.isPool && !asked.keys.stream().allMatch(key -> isHeldByThread(core, key))) {
+      return;
+    }
     int permits = asked.permits();
     for (Scope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
       HeldLock lock = scope.lock;
@@ -40,6 +45,12 @@ final class Scope {
                 + "\"; hint: pass that lock on, or use reentrantLock");
       }
     }
+  }
+
+  private static boolean isHeldByThread(Core core, String key) {
+    return Stream.iterate(INNERMOST.get(), Objects::nonNull, scope -> scope.outer)
+        .anyMatch(
+            scope -> scope.core == core && scope.lock.isHeld() && scope.lock.keys().contains(key));
   }
 
   <T, E extends Exception> T run(Locker.Routine<T, E> routine) throws E, InterruptedException {

@@ -77,6 +77,12 @@ public final class EvermindTelemetry implements Telemetry {
             .startSpan();
     return new Acquire() {
       @Override
+      public void ended(String member, Duration waited, String outcome) {
+        span.setAttribute(KEY, member);
+        ended(waited, outcome);
+      }
+
+      @Override
       public void ended(Duration waited, String outcome) {
         acquires.record(waited.toNanos() / 1e9, Attributes.of(OUTCOME, outcome));
         span.setAttribute(OUTCOME, outcome);

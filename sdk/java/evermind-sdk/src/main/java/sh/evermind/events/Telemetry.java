@@ -23,6 +23,14 @@ public interface Telemetry {
      */
     void ended(Duration waited, String outcome);
 
+    /**
+     * Reports the end of the acquire with its key, which is the granted member of a pool, or else
+     * the first key. By default it calls {@link #ended(Duration, String)}.
+     */
+    default void ended(String key, Duration waited, String outcome) {
+      ended(waited, outcome);
+    }
+
     /** Returns the W3C {@code traceparent} of the acquire, or empty to use the caller's. */
     default Optional<String> traceparent() {
       return Optional.empty();

@@ -43,10 +43,14 @@ public final class Acquisition {
    * @param uuid the caller's uuid, or null
    */
   public record Terms(
-      List<String> keys, Map<String, Object> fields, Duration maxWait, String uuid) {}
+      List<String> keys,
+      boolean isPool,
+      Map<String, Object> fields,
+      Duration maxWait,
+      String uuid) {}
 
-  /** The keys, without the client's prefix. */
-  public final List<String> keys;
+  /** The keys, without the client's prefix. Once a pool is granted, only its member. */
+  public volatile List<String> keys;
 
   public final String uuid;
   public final Core core;
@@ -54,6 +58,7 @@ public final class Acquisition {
   /** The lock's session, or null. */
   final KeptSession session;
 
+  final boolean isPool;
   final Duration wait;
   final Moment waitEnd;
 
@@ -81,6 +86,7 @@ public final class Acquisition {
     this.session = session;
     this.kind = kind;
     keys = terms.keys;
+    isPool = terms.isPool;
     wait = terms.maxWait;
     waitEnd = created.plus(wait);
     ownsUuid = terms.uuid == null || kind != Kind.PLAIN;
@@ -88,7 +94,9 @@ public final class Acquisition {
     body = new JsonObject(terms.fields);
     body.put("uuid", uuid);
     if (keys.size() > 1) {
-      body.put("keys", keys.stream().map(key -> Arguments.key(core.prefix, key)).toList());
+      body.put(
+          isPool ? "anyOf" : "keys",
+          keys.stream().map(key -> Arguments.key(core.prefix, key)).toList());
     } else {
       body.put("key", Arguments.key(core.prefix, keys.get(0)));
     }
@@ -161,7 +169,7 @@ public final class Acquisition {
   Runnable send(Duration window, Consumer<Reply> done) {
     started = Moment.now();
     call = Call.post(Call.ACQUIRE, body).traced(traceparent);
-    call.waitFor(window, keys.size() > 1 ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
+    call.waitFor(window, body.has("keys") ? MULTI_KEY_WINDOW_MAX : WINDOW_MAX);
     call.until(deadline());
     if (kind == Kind.CANDIDATE) {
       call.successorAfter(CANDIDATE_SUCCESSOR);
@@ -214,7 +222,8 @@ public final class Acquisition {
   private void report(Failure failure) {
     if (span != null) {
       Duration waited = created.elapsed();
-      core.reporter.emit(hook -> span.ended(waited, failure == null ? "granted" : failure.code()));
+      String result = failure == null ? "granted" : failure.code();
+      core.reporter.emit(hook -> span.ended(keys.get(0), waited, result));
     }
   }
 
@@ -239,12 +248,13 @@ public final class Acquisition {
   private Reply conclude(Reply raw) {
     Reply reply = raw.requireNumbers("expiresIn", "waited", "fencingToken");
     JsonObject body = reply.body();
-    boolean isGrant = body.getBoolean("acquired") && body.getObject("config") != null;
+    List<String> granted = grantedKeys(body);
     Failure failure =
-        reply.failure() == null && !isGrant ? Failure.NOT_UNDERSTOOD : reply.failure();
+        reply.failure() == null && granted.isEmpty() ? Failure.NOT_UNDERSTOOD : reply.failure();
     if (failure == null) {
       // The operation is decided, so the release has nothing to settle.
       call = null;
+      keys = granted;
       return reply;
     }
     if (call.mayHaveSucceeded(failure)) {
@@ -253,6 +263,16 @@ public final class Acquisition {
       cleanUp();
     }
     return Reply.failed(failure.status() == 423 ? named(failure, body) : failure);
+  }
+
+  /** Returns no key unless the body is a grant of this request. */
+  private List<String> grantedKeys(JsonObject body) {
+    if (!body.getBoolean("acquired") || !(body.get("config") instanceof JsonObject config)) {
+      return List.of();
+    }
+    return isPool
+        ? keys.stream().filter(key -> (core.prefix + key).equals(config.get("key"))).toList()
+        : keys;
   }
 
   /** Adds the lock and its holder to the message of a refusal. */

@@ -29,6 +29,7 @@ final class Waiter implements TimerGroup.Member {
   private final Acquisition acquisition;
   private final Consumer<Reply> done;
   private final Queues queues;
+  private final Name name;
   private final Queue queue;
 
   private boolean hasSlot;
@@ -38,9 +39,11 @@ final class Waiter implements TimerGroup.Member {
 
   private Moment wakeAt;
 
+  private record Name(List<String> keys, boolean isPool) {}
+
   /** The waiters of one client. */
   static final class Queues {
-    private final Map<List<String>, Queue> byKeys = new HashMap<>();
+    private final Map<Name, Queue> byName = new HashMap<>();
     private final TimerGroup<Waiter> sleeping;
     private int slotsUsed;
 
@@ -66,7 +69,8 @@ final class Waiter implements TimerGroup.Member {
     this.acquisition = acquisition;
     this.done = done;
     queues = acquisition.core.waiters;
-    queue = queues.byKeys.computeIfAbsent(acquisition.keys, keys -> new Queue());
+    name = new Name(acquisition.keys, acquisition.isPool);
+    queue = queues.byName.computeIfAbsent(name, any -> new Queue());
   }
 
   /** Starts the acquire, and returns the task that cancels it. */
@@ -141,7 +145,7 @@ final class Waiter implements TimerGroup.Member {
         first.sleep(Duration.ZERO);
       }
     } else if (queue.slotsUsed == 0) {
-      queues.byKeys.remove(acquisition.keys);
+      queues.byName.remove(name);
     }
   }
 
