@@ -166,7 +166,7 @@ class LockRegistryTest extends RegistryFixture {
             () -> new EvermindLockRegistry(client, Duration.ZERO),
             () -> registry.obtain(new Object()),
             () -> registry.obtain(""),
-            () -> registry.obtain(key).lock(Duration.ofHours(25)))) {
+            () -> registry.obtain(key).lock(Duration.ofDays(367)))) {
       assertThrows(IllegalArgumentException.class, call);
     }
   }

@@ -28,7 +28,7 @@ class ArgumentsTest {
             () -> one.shared().semaphore(2),
             () -> one.semaphore(2, 3),
             () -> one.withLease(Duration.ZERO),
-            () -> one.withLease(Duration.ofHours(25)),
+            () -> one.withLease(Duration.ofDays(367)),
             () -> one.withWait(Duration.ofNanos(-1)),
             () -> one.withMetadata(Map.of("k", new Object())),
             () -> one.withMetadata(Map.of("k", "x".repeat(1_024))),
