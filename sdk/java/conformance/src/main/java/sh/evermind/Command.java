@@ -43,7 +43,9 @@ record Command(JsonObject fields) {
   }
 
   Duration time(String name) {
-    return Duration.ofMillis(fields.getLong(name));
+    return "forever".equals(text(name))
+        ? LockRequest.NO_EXPIRY
+        : Duration.ofMillis(fields.getLong(name));
   }
 
   /** Returns the options of {@code connect}. */

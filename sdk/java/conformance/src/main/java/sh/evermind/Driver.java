@@ -83,7 +83,11 @@ public final class Driver {
         return Command.describe(evermind.acquire(command.terms()));
       }
       case "extend" -> {
-        return Command.remaining(evermind.extend(key, command.text("uuid"), command.time("by")));
+        String uuid = command.text("uuid");
+        return Command.remaining(
+            command.fields().has("lease")
+                ? evermind.setLease(key, uuid, command.time("lease"))
+                : evermind.extend(key, uuid, command.time("by")));
       }
       case "get" -> {
         return Map.of("held", evermind.get(key).isPresent());

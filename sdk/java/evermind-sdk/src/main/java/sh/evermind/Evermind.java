@@ -106,6 +106,16 @@ public final class Evermind extends Locker implements LockClient {
   }
 
   @Override
+  public Duration setLease(String key, String uuid, Duration lease) throws InterruptedException {
+    return PlainCall.setLease(core, key, uuid, lease).await();
+  }
+
+  @Override
+  public CompletableFuture<Duration> setLeaseAsync(String key, String uuid, Duration lease) {
+    return PlainCall.setLease(core, key, uuid, lease).submit();
+  }
+
+  @Override
   public void release(String key, String uuid) throws InterruptedException {
     release(key, uuid, Duration.ZERO);
   }

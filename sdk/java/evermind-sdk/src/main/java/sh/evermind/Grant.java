@@ -62,14 +62,14 @@ public sealed class Grant permits HeldLock {
   /**
    * Returns the time for which the lease is certain to last, or zero. It counts from the moment
    * before the acquire was sent, less 1 % for clock drift, and ignores later calls of {@link
-   * Evermind#extend}.
+   * Evermind#extend} and {@link Evermind#setLease}. It is below 24 h even for a longer lease.
    */
   public Duration remaining() {
     return deadline.certainAt(Moment.now());
   }
 
   boolean release(Duration after) {
-    Duration delay = Arguments.upToADay("after", after, 0);
+    Duration delay = Arguments.after(after);
     Core core = acquisition.core;
     String traceparent = core.reporter.traceparent();
     Reply reply =

@@ -35,9 +35,9 @@ public final class HeldLock extends Grant implements AutoCloseable {
   }
 
   /**
-   * Returns the time for which the lock is certain to be held without a further renewal. It is zero
-   * once the lock is lost or released, and for up to 1 s while the client confirms the lock after a
-   * jump of the wall clock.
+   * Returns the time for which the lock is certain to be held without a further renewal: less than
+   * 24 h. It is zero once the lock is lost or released, and for up to 1 s while the client confirms
+   * the lock after a jump of the wall clock.
    */
   @Override
   public Duration remaining() {
@@ -88,11 +88,11 @@ public final class HeldLock extends Grant implements AutoCloseable {
    * Like {@link #release()}, but no client can acquire the lock for the time {@code after}, for
    * example so that a short cron job does not run twice. The call does not wait for that.
    *
-   * @param after 0 to 24 h. It ends early with the remaining lease, or with the session.
+   * @param after 0 to 366 days. It ends early with the remaining lease, or with the session.
    */
   @Override
   public boolean release(Duration after) {
-    hold.finish(Arguments.upToADay("after", after, 0));
+    hold.finish(Arguments.after(after));
     return release();
   }
 

@@ -58,10 +58,11 @@ public interface LockClient extends LockSource, AutoCloseable {
   CompletableFuture<Grant> acquireAsync(LockRequest request);
 
   /**
-   * Adds time to the lease of a grant. The remaining lease may not exceed 24 h.
+   * Adds time to the lease of a grant. The remaining lease has the bounds of {@link
+   * LockRequest#withLease}.
    *
    * @param key any key of the grant, without the client's prefix
-   * @return the time for which the lease is now certain to last
+   * @return the time for which the lease is now certain to last: less than 24 h
    * @throws LockNotFoundException if the lock is free
    * @throws NotOwnerException if the uuid does not hold the lock
    * @throws LockLostException if the grant was force-released, or ended during the call
@@ -71,6 +72,22 @@ public interface LockClient extends LockSource, AutoCloseable {
 
   /** Like {@link #extend}, without blocking. */
   CompletableFuture<Duration> extendAsync(String key, String uuid, Duration by);
+
+  /**
+   * Sets the remaining lease of a grant, shorter or longer. It fails like {@link #extend}.
+   *
+   * <p>The request may take effect without a response: from the start of the call, rely only on the
+   * shorter of the old and the new time. Do not pass the uuid of a {@link HeldLock}, which would
+   * not learn of a shorter lease.
+   *
+   * @param lease 1 ms to 366 days, or {@link LockRequest#NO_EXPIRY}. Above 24 h, the API key needs
+   *     the permission {@code hold}.
+   * @return the time for which the lease is now certain to last: less than 24 h
+   */
+  Duration setLease(String key, String uuid, Duration lease) throws InterruptedException;
+
+  /** Like {@link #setLease}, without blocking. */
+  CompletableFuture<Duration> setLeaseAsync(String key, String uuid, Duration lease);
 
   /**
    * Releases a grant, or cancels the wait of the uuid. After the timeout it is not repeated,
@@ -85,17 +102,17 @@ public interface LockClient extends LockSource, AutoCloseable {
 
   /**
    * Like {@link #release(String, String)}, but no client can acquire the lock for the time {@code
-   * after}: 0 to 24 h, and at most the remaining lease. The call does not wait for that.
+   * after}: 0 to 366 days, and at most the remaining lease. The call does not wait for that.
    */
   void release(String key, String uuid, Duration after) throws InterruptedException;
 
   /**
    * Releases a grant within the client's timeout, even if the thread is interrupted.
    *
-   * @param after the time for which no client can acquire the lock: 0 to 24 h, and at most the
+   * @param after the time for which no client can acquire the lock: 0 to 366 days, and at most the
    *     remaining lease
    * @return true if a node confirmed the release. Otherwise it is repeated in the background for up
-   *     to 24 h, unless the caller chose the uuid.
+   *     to 24 h or a longer lease, unless the caller chose the uuid.
    * @throws LockNotFoundException if the lock is free
    * @throws NotOwnerException if another uuid holds the lock
    * @throws LockLostException if the grant was force-released

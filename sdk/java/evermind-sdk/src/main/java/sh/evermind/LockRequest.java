@@ -8,6 +8,7 @@ import com.grack.nanojson.JsonWriter;
 import com.grack.nanojson.JsonWriterException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -27,6 +28,9 @@ import sh.evermind.internal.runtime.Durations;
  * }</pre>
  */
 public final class LockRequest {
+  /** A lease that never expires, for {@link #withLease} and {@link LockClient#setLease}. */
+  public static final Duration NO_EXPIRY = ChronoUnit.FOREVER.getDuration();
+
   final List<String> keys;
 
   /** True if any one of several keys is enough. */
@@ -81,9 +85,19 @@ public final class LockRequest {
     return new LockRequest(members, members.size() > 1, Map.of(), null, null);
   }
 
-  /** Sets the time for which a crashed holder blocks others: 1 ms to 24 h. The default is 10 s. */
+  /**
+   * Sets the time for which a crashed holder blocks others: 1 ms to 366 days, or {@link
+   * #NO_EXPIRY}. The default is 10 s.
+   *
+   * <p>A lease above 24 h needs an exclusive lock, and an API key with the permission {@code hold}.
+   * Such a {@link HeldLock} is confirmed every minute, and is lost after 24 h without a
+   * confirmation.
+   */
   public LockRequest withLease(Duration lease) {
-    return with("lease", Arguments.millis("lease", lease, 1, Arguments.DAY_MS));
+    Map<String, Object> copy = new HashMap<>(fields);
+    copy.keySet().removeAll(List.of("lease", "noExpiry"));
+    copy.putAll(Arguments.lease(lease));
+    return new LockRequest(keys, isPool, copy, wait, uuid);
   }
 
   /**
@@ -130,10 +144,10 @@ public final class LockRequest {
 
   /**
    * Ends the lock this long after its grant, even if its holder still renews it: at least the
-   * lease, and at most 24 h.
+   * lease, and at most 366 days.
    */
   public LockRequest withMaxHold(Duration maxHold) {
-    return with("maxHold", Arguments.millis("maxHold", maxHold, 1, Arguments.DAY_MS));
+    return with("maxHold", Arguments.millis("maxHold", maxHold, 1, Arguments.LEASE_MAX_MS));
   }
 
   /**

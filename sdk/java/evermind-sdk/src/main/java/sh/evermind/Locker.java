@@ -129,7 +129,7 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
     }
     if (session != null) {
       Arguments.require(
-          !request.fields.containsKey("lease"),
+          !request.fields.containsKey("lease") && !request.fields.containsKey("noExpiry"),
           "the lock of a session has no lease; hint: use withMaxHold to limit it");
     }
     return new Acquisition(core, session, request.terms(defaultWait), kind);

@@ -18,10 +18,19 @@ import sh.evermind.internal.runtime.Moment;
 /** An extend, release or read with the meaning of its reply, for both forms of the call. */
 record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
   static PlainCall<Duration> extend(Core core, String key, String uuid, Duration by) {
-    JsonObject body = new JsonObject();
+    long byMs = Arguments.millis("by", by, 1, Arguments.LEASE_MAX_MS);
+    return changeLease(core, key, uuid, Map.of("extendBy", byMs));
+  }
+
+  static PlainCall<Duration> setLease(Core core, String key, String uuid, Duration lease) {
+    return changeLease(core, key, uuid, Arguments.lease(lease));
+  }
+
+  private static PlainCall<Duration> changeLease(
+      Core core, String key, String uuid, Map<String, Object> change) {
+    JsonObject body = new JsonObject(change);
     body.put("key", Arguments.key(core.prefix, key));
     body.put("uuid", Arguments.token("uuid", uuid, 128));
-    body.put("extendBy", Arguments.millis("by", by, 1, Arguments.DAY_MS));
     return new PlainCall<>(
         core,
         core.task(Call.post(Call.EXTEND, body)),
@@ -37,7 +46,7 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
         Release.call(
             Arguments.key(core.prefix, key),
             Arguments.token("uuid", uuid, 128),
-            Arguments.upToADay("after", after, 0));
+            Arguments.after(after));
     Callers.Task request = core.task(call);
     Callers.Task task =
         done -> {

@@ -2,11 +2,14 @@ package sh.evermind.internal;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.Map;
 import java.util.Objects;
 
 /** Checks arguments against the server's limits (docs/reference/spec.md). */
 public final class Arguments {
   public static final long DAY_MS = 86_400_000;
+  public static final long LEASE_MAX_MS = 366 * DAY_MS;
 
   private Arguments() {}
 
@@ -50,6 +53,18 @@ public final class Arguments {
   /** Returns a duration of at most 24 h, rounded up to whole ms. */
   public static Duration upToADay(String name, Duration value, long minMs) {
     return Duration.ofMillis(millis(name, value, minMs, DAY_MS));
+  }
+
+  /** Returns the delay of a release, rounded up to whole ms. */
+  public static Duration after(Duration value) {
+    return Duration.ofMillis(millis("after", value, 0, LEASE_MAX_MS));
+  }
+
+  /** Returns the field of a request for a lease, which may have no expiry. */
+  public static Map<String, Object> lease(Duration value) {
+    return ChronoUnit.FOREVER.getDuration().equals(value)
+        ? Map.of("noExpiry", true)
+        : Map.of("lease", millis("lease", value, 1, LEASE_MAX_MS));
   }
 
   /** Returns the duration in ms, rounded up. */

@@ -14,6 +14,9 @@ import sh.evermind.internal.runtime.Moment;
  * @param sent the moment before the answered request was sent, or null without a response
  */
 public record Reply(Object json, Failure failure, Moment sent) {
+  /** The longest time for which a reply is trusted. The hold-off after a restore covers no more. */
+  public static final Duration TRUST_MAX = Duration.ofDays(1);
+
   public static Reply failed(Failure failure) {
     return new Reply(null, failure, null);
   }
@@ -99,6 +102,11 @@ public record Reply(Object json, Failure failure, Moment sent) {
 
   /** Returns the local deadline of the lease or session that this reply reports. */
   public Moment deadline() {
+    return sent.deadline(time("waited").plus(Durations.min(time("expiresIn"), TRUST_MAX)));
+  }
+
+  /** Returns the earliest end of the lease. It is after the deadline if the lease is long. */
+  public Moment leaseEnd() {
     return sent.deadline(time("waited").plus(time("expiresIn")));
   }
 

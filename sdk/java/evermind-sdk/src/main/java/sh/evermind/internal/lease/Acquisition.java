@@ -24,7 +24,6 @@ public final class Acquisition {
 
   private static final Duration MULTI_KEY_WINDOW_MAX = Duration.ofMinutes(1);
   private static final long DEFAULT_LEASE_MS = 10_000;
-  private static final Duration LEASE_MAX = Duration.ofDays(1);
 
   /** A frozen node cannot deliver a grant, and an election has no leader meanwhile. */
   private static final Duration CANDIDATE_SUCCESSOR = Duration.ofSeconds(4);
@@ -146,7 +145,7 @@ public final class Acquisition {
   public Release release(Duration after, String trace) {
     core.plainGrants.remove(uuid);
     // The caller may have extended a plain grant, and may use its own uuid again.
-    Duration plain = ownsUuid ? LEASE_MAX : Duration.ZERO;
+    Duration plain = ownsUuid ? Durations.max(lease(), Duration.ofDays(1)) : Duration.ZERO;
     Duration lease = kind == Kind.PLAIN ? plain : lease();
     return Release.start(core, () -> releaseCall(after).traced(trace), keys.get(0), lease, session);
   }
@@ -240,7 +239,7 @@ public final class Acquisition {
   }
 
   private Duration lease() {
-    return session == null
+    return session == null && !body.has("noExpiry")
         ? Duration.ofMillis(body.getLong("lease", DEFAULT_LEASE_MS))
         : Durations.FOREVER;
   }

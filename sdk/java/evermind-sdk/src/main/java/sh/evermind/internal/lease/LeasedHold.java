@@ -5,6 +5,7 @@ import static sh.evermind.internal.runtime.Durations.min;
 import com.grack.nanojson.JsonObject;
 import java.time.Duration;
 import java.util.Map;
+import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Call;
 import sh.evermind.internal.http.Failure;
 import sh.evermind.internal.http.Reply;
@@ -13,8 +14,8 @@ import sh.evermind.internal.runtime.Moment;
 
 /** A lock whose lease is extended until it is released. */
 final class LeasedHold extends Hold implements Renewal.Target {
-  /** The longest remaining lease to extend to: 1 min below the server's limit of 24 h. */
-  private static final Duration FILL_MAX = Duration.ofDays(1).minusMinutes(1);
+  /** An extension stays this far below the server's limit on the remaining lease. */
+  private static final Duration LIMIT_MARGIN = Duration.ofMinutes(1);
 
   private final Renewal renewal;
   private final Duration lease;
@@ -36,8 +37,10 @@ final class LeasedHold extends Hold implements Renewal.Target {
 
   @Override
   public Call renewal(boolean isConfirmation) {
+    Duration limit =
+        Duration.ofMillis(renewal.isLong() ? Arguments.LEASE_MAX_MS : Arguments.DAY_MS);
     // Add only the time used, so that a crashed holder never blocks others for more than a lease.
-    Duration used = min(lease, FILL_MAX).minus(expiry.remaining());
+    Duration used = min(lease, limit.minus(LIMIT_MARGIN)).minus(expiry.remaining());
     return extend(isConfirmation ? 1 : used.toMillis());
   }
 
@@ -52,6 +55,9 @@ final class LeasedHold extends Hold implements Renewal.Target {
       lose(Failure.of("lock_lost", "its uuid has another grant"));
     } else if (failure != null && maxHoldLeft > 0 && maxHoldLeft < askedMs) {
       renewal.renew(extend(maxHoldLeft));
+    } else if (reply.failedWith("max_hold") && renewal.isLong()) {
+      // Only the holder gets this refusal.
+      renewal.confirm(reply.sent());
     } else {
       renewal.record(reply);
       if (failure == null) {

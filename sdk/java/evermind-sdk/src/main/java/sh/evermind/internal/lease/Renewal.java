@@ -22,6 +22,9 @@ final class Renewal {
 
   private static final Duration AGAIN = Duration.ofMillis(500);
 
+  /** The interval for a long lease, so that its holder learns of a forced release. */
+  private static final Duration CONFIRM_EVERY = Duration.ofMinutes(1);
+
   /** The time for the cluster to confirm a deadline that only the wall clock has passed. */
   private static final Duration DOUBT_MAX = Duration.ofSeconds(1);
 
@@ -48,6 +51,8 @@ final class Renewal {
   private final Map<Call, Runnable> pending = new HashMap<>();
 
   private volatile Moment deadline;
+  private Moment leaseEnd;
+  private Moment confirmAt;
   private Moment againAt;
   private boolean isDoubted;
   private boolean isStopped;
@@ -66,6 +71,10 @@ final class Renewal {
     return deadline.certainAt(Moment.now());
   }
 
+  boolean isLong() {
+    return length.compareTo(Reply.TRUST_MAX) > 0;
+  }
+
   Moment tick(Moment now) {
     Duration left = deadline.certainAt(now);
     if (left.isZero() && !isDoubted) {
@@ -76,8 +85,7 @@ final class Renewal {
       loss.expireAt(deadline);
     }
     isDoubted = left.isZero();
-    // The last two thirds leave time for further attempts.
-    if (left.compareTo(scale(length, 2.0 / 3)) <= 0 && pending.isEmpty() && !againAt.isAfter(now)) {
+    if (isDue(now, left) && pending.isEmpty() && !againAt.isAfter(now)) {
       renew(target.renewal(false));
     }
     return now.plus(min(TICK, scale(length, 0.05)));
@@ -95,7 +103,30 @@ final class Renewal {
       againAt = Moment.after(AGAIN);
       return;
     }
-    deadline = reply.deadline();
+    leaseEnd = reply.leaseEnd();
+    moveDeadline(reply.deadline());
+  }
+
+  /** Records that a long lease, which could not be extended, was still held after this moment. */
+  void confirm(Moment sent) {
+    Moment trusted = sent.deadline(Reply.TRUST_MAX);
+    moveDeadline(
+        new Moment(
+            Moment.earlier(leaseEnd, trusted).nanos(),
+            Math.min(leaseEnd.wallMs(), trusted.wallMs())));
+  }
+
+  private boolean isDue(Moment now, Duration left) {
+    if (isLong() && !isDoubted) {
+      return confirmAt.certainAt(now).isZero();
+    }
+    // The last two thirds leave time for further attempts.
+    return left.compareTo(scale(length, 2.0 / 3)) <= 0;
+  }
+
+  private void moveDeadline(Moment time) {
+    deadline = time;
+    confirmAt = Moment.after(CONFIRM_EVERY);
     // A request from before the machine slept confirms nothing.
     isDoubted &= remaining().isZero();
     if (!isDoubted) {
