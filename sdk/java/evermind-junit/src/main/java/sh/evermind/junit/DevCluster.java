@@ -90,6 +90,11 @@ public final class DevCluster implements AutoCloseable {
     return ready.getString("apiKey");
   }
 
+  /** Returns the licence key, which creates further API keys. */
+  public String licenceKey() {
+    return ready.getString("licenceKey");
+  }
+
   /** Returns the token for the routes under {@code /admin}. */
   public String adminToken() {
     return ready.getString("adminToken");

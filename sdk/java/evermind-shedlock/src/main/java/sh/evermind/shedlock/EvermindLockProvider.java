@@ -20,12 +20,13 @@ import sh.evermind.errors.LockNotAcquiredException;
  * <p>The name of a lock is its key, after the prefix of the client. {@code lockAtMostFor} is the
  * lease. Unless the provider is {@link #renewing}, a task that runs longer loses its lock. No task
  * is stopped, so send {@link #fencingToken} with its writes. {@code lockAtLeastFor} counts from the
- * grant or the last extension. Neither duration depends on a wall clock.
+ * grant or the last extension. Neither duration depends on a wall clock. A {@code lockAtMostFor}
+ * above 24 hours needs an API key with the permission {@code hold}.
  *
- * <p>{@link SimpleLock#extend} accepts a {@code lockAtMostFor} of up to 23 hours. It never shortens
- * the lease, and returns an empty result if the lock has expired or was force-released. {@link
- * SimpleLock#unlock} logs a warning in these cases. Both throw {@link LockException} if the request
- * fails. The client then repeats a release in the background.
+ * <p>{@link SimpleLock#extend} sets the remaining lease to its {@code lockAtMostFor}, and returns
+ * an empty result if the lock has expired or was force-released. {@link SimpleLock#unlock} logs a
+ * warning in these cases. Both throw {@link LockException} if the request fails. The client then
+ * repeats a release in the background.
  */
 public final class EvermindLockProvider implements ExtensibleLockProvider {
   /** A healthy acquire can take this long, if it is the first of its JVM. */
@@ -88,7 +89,7 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
    *
    * @param configuration the name of the lock and its durations
    * @return the lock, or an empty result if it is held, also by this process
-   * @throws IllegalArgumentException if {@code lockAtMostFor} is not between 1 ms and 24 hours, or
+   * @throws IllegalArgumentException if {@code lockAtMostFor} is not between 1 ms and 366 days, or
    *     the name is not a valid key
    * @throws LockException if the cluster refuses the request or is unavailable for the client's
    *     timeout, or the thread is interrupted. Also if the grant arrives after its lease, or after
@@ -97,7 +98,7 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     String name = configuration.getName();
-    Duration lease = LeasedLock.lockAtMostFor(configuration, LeasedLock.MAX_LEASE);
+    Duration lease = LeasedLock.lockAtMostFor(configuration);
     LockRequest request = LockRequest.of(name).withLease(lease).withWait(Duration.ZERO);
     long startNanos = System.nanoTime();
     Grant grant;
@@ -108,10 +109,10 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
     } catch (EvermindException | InterruptedException e) {
       throw TaskGrant.failure("acquire", name, e);
     }
-    Duration remaining = grant.remaining();
-    if (!isRenewing && remaining.isZero()) {
+    if (!isRenewing && grant.remaining().isZero()) {
       throw new LockException(
-          "lock \"" + name + "\" expired before its grant arrived\nhint: increase lockAtMostFor");
+          "lock \"%s\" expired before its grant arrived\nhint: increase lockAtMostFor from %d ms"
+              .formatted(name, lease.toMillis()));
     }
     var task = new TaskGrant(client, grant);
     Duration delay = Duration.ofNanos(System.nanoTime() - startNanos);
@@ -122,7 +123,7 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
                   + "hint: set lockAtLeastFor above the client's timeout")
               .formatted(name, delay.toMillis()));
     }
-    return Optional.of(new LeasedLock(task, configuration, remaining));
+    return Optional.of(new LeasedLock(task, configuration));
   }
 
   private static boolean isLate(Duration delay, Duration lockAtLeastFor) {

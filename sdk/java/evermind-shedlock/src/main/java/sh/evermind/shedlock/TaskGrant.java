@@ -6,12 +6,12 @@ import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Deque;
-import java.util.Optional;
 import net.javacrumbs.shedlock.support.LockException;
 import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockClient;
 import sh.evermind.errors.EvermindException;
+import sh.evermind.errors.InvalidRequestException;
 import sh.evermind.errors.LockLostException;
 import sh.evermind.errors.LockNotFoundException;
 import sh.evermind.errors.NotOwnerException;
@@ -51,18 +51,33 @@ final class TaskGrant {
         "this thread runs no locked task\nhint: call this in the method that has @SchedulerLock");
   }
 
-  /** Adds to a lease that is not renewed. Returns the remaining lease, or empty if it was lost. */
-  Optional<Duration> extend(Duration by) {
+  /** Sets the remaining time of a lease that is not renewed. Returns false if the lock was lost. */
+  boolean setLease(Duration lease) {
+    if (grant instanceof HeldLock lock) {
+      return lock.isHeld();
+    }
     try {
-      if (grant instanceof HeldLock lock) {
-        lock.ensureHeld();
-        return Optional.of(lock.remaining());
-      }
-      return Optional.of(client.extend(grant.key(), grant.uuid(), by));
+      setOrExtend(lease);
+      return true;
     } catch (NotOwnerException | LockNotFoundException | LockLostException e) {
-      return Optional.empty();
+      return false;
     } catch (EvermindException | InterruptedException e) {
       throw failure("extend", grant.key(), e);
+    }
+  }
+
+  private void setOrExtend(Duration lease) throws InterruptedException {
+    try {
+      client.setLease(grant.key(), grant.uuid(), lease);
+    } catch (EvermindException e) {
+      if (!(e instanceof InvalidRequestException) && !e.code().equals("cluster_conflict")) {
+        throw e;
+      }
+      // Below cluster version 3, a lease can only grow. The smallest extension reads it.
+      Duration left = client.extend(grant.key(), grant.uuid(), Duration.ofMillis(1));
+      if (left.compareTo(lease) < 0) {
+        client.extend(grant.key(), grant.uuid(), lease.minus(left));
+      }
     }
   }
 
@@ -94,6 +109,6 @@ final class TaskGrant {
     if (cause instanceof InterruptedException) {
       Thread.currentThread().interrupt();
     }
-    return new LockException("failed to " + operation + " lock \"" + name + "\"", cause);
+    return new LockException("failed to " + operation + " lock \"" + name + "\": " + cause, cause);
   }
 }

@@ -3,6 +3,8 @@ package sh.evermind.shedlock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.net.HttpURLConnection;
 import java.net.URI;
 import java.time.Duration;
@@ -14,6 +16,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
+import sh.evermind.LockClient;
 import sh.evermind.junit.DevCluster;
 import sh.evermind.junit.EvermindExtension;
 
@@ -53,6 +56,12 @@ abstract class ProviderFixture {
     long actual = expiresIn().toSeconds();
     long seconds = expected.toSeconds();
     assertTrue(seconds - 60 <= actual && actual <= seconds * 1.02, actual + " s, not " + expected);
+  }
+
+  /** Returns a client whose calls go to a handler. */
+  static LockClient intercepted(InvocationHandler handler) {
+    Class<?>[] type = {LockClient.class};
+    return (LockClient) Proxy.newProxyInstance(LockClient.class.getClassLoader(), type, handler);
   }
 
   void forceRelease(DevCluster cluster) throws Exception {

@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static sh.evermind.shedlock.EvermindLockProvider.fencingToken;
 
 import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -91,8 +90,7 @@ class TaskTest extends ProviderFixture {
           }
           return method.invoke(client, arguments);
         };
-    Class<?>[] type = {LockClient.class};
-    var slow = (LockClient) Proxy.newProxyInstance(getClass().getClassLoader(), type, delay);
+    LockClient slow = intercepted(delay);
     for (var late : List.of(new EvermindLockProvider(slow), EvermindLockProvider.renewing(slow))) {
       assertThrows(LockException.class, () -> late.lock(config(HOUR, Duration.ofSeconds(1))));
       assertTrue(isFree());
