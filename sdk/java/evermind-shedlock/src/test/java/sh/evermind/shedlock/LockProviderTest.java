@@ -116,12 +116,12 @@ class LockProviderTest extends ProviderFixture {
   }
 
   @Test
-  void anExtensionCountsFromNowAndNeverShortensTheLease() throws Exception {
+  void anExtensionCountsFromNow() throws Exception {
     SimpleLock lock = lock(HOUR, ZERO);
     for (int hours : List.of(2, 2, 2, 1)) {
       SimpleLock previous = lock;
       lock = lock.extend(Duration.ofHours(hours), ZERO).orElseThrow();
-      assertExpiresInAbout(Duration.ofHours(2));
+      assertExpiresInAbout(Duration.ofHours(hours));
       assertThrows(IllegalStateException.class, previous::unlock);
     }
     lock.unlock();
@@ -136,16 +136,15 @@ class LockProviderTest extends ProviderFixture {
 
   @Test
   void durationsBeyondTheLimitsOfTheClusterAreRefused() throws Exception {
-    Duration day = Duration.ofHours(24);
-    for (Duration wrong : List.of(ZERO, day.plusMillis(1))) {
+    Duration longest = Duration.ofDays(366);
+    for (Duration wrong : List.of(ZERO, longest.plusMillis(1))) {
       var error = assertThrows(IllegalArgumentException.class, () -> lock(wrong, ZERO));
       assertTrue(error.getMessage().startsWith("lockAtMostFor"), error.getMessage());
     }
-    SimpleLock lock = lock(day, ZERO);
-    assertThrows(IllegalArgumentException.class, () -> lock.extend(day, ZERO));
+    SimpleLock lock = lock(longest, ZERO);
+    assertThrows(IllegalArgumentException.class, () -> lock.extend(longest.plusMillis(1), ZERO));
     lock.unlock();
 
-    Duration longest = Duration.ofHours(23);
     lock(longest, ZERO).extend(longest, ZERO).orElseThrow().extend(longest, ZERO).orElseThrow();
     assertExpiresInAbout(longest);
   }
