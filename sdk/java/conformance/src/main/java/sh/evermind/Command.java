@@ -15,6 +15,10 @@ record Command(JsonObject fields) {
   /** The failure of a routine with {@code "fail":true}. */
   static final class RoutineException extends RuntimeException {
     private static final long serialVersionUID = 1;
+
+    RoutineException() {
+      super("the routine failed");
+    }
   }
 
   static Map<String, ?> remaining(Duration left) {

@@ -111,7 +111,7 @@ public final class Driver {
         Duration left = session != null ? session.remaining() : holders.get(of).lock().remaining();
         return Command.remaining(left);
       }
-      case "release" -> evermind.release(key, command.text("uuid"));
+      case "release" -> release(command);
       case "end" -> end(of);
       case "watch" -> watch(command);
       case "observe" -> observe(command);
@@ -121,6 +121,15 @@ public final class Driver {
       default -> throw new UnsupportedOperationException(command.text("op"));
     }
     return Map.of();
+  }
+
+  private void release(Command command) throws InterruptedException {
+    if (command.fields().get("outcome") instanceof String result) {
+      Outcome outcome = new Outcome(result.equals("success"), command.text("outcomeMessage"));
+      evermind.release(command.text("key"), command.text("uuid"), Duration.ZERO, outcome);
+    } else {
+      evermind.release(command.text("key"), command.text("uuid"));
+    }
   }
 
   private void lock(Command command) throws Exception {

@@ -122,7 +122,13 @@ public final class Evermind extends Locker implements LockClient {
 
   @Override
   public void release(String key, String uuid, Duration after) throws InterruptedException {
-    PlainCall.release(core, key, uuid, after).await();
+    PlainCall.release(core, key, uuid, after, Map.of()).await();
+  }
+
+  @Override
+  public void release(String key, String uuid, Duration after, Outcome outcome)
+      throws InterruptedException {
+    PlainCall.release(core, key, uuid, after, outcome.fields()).await();
   }
 
   @Override
@@ -135,7 +141,7 @@ public final class Evermind extends Locker implements LockClient {
 
   @Override
   public CompletableFuture<Void> releaseAsync(String key, String uuid) {
-    return PlainCall.release(core, key, uuid, Duration.ZERO).submit();
+    return PlainCall.release(core, key, uuid, Duration.ZERO, Map.of()).submit();
   }
 
   @Override

@@ -15,6 +15,7 @@ public sealed class Grant permits HeldLock {
   private final long fencingToken;
   private final long fenceFrom;
   private final Moment deadline;
+  private volatile Outcome outcome;
 
   Grant(Acquisition acquisition, Reply reply) {
     this.acquisition = acquisition;
@@ -66,6 +67,18 @@ public sealed class Grant permits HeldLock {
    */
   public Duration remaining() {
     return deadline.certainAt(Moment.now());
+  }
+
+  /**
+   * Sets the outcome that a later release of this object records in the lock's history. The first
+   * outcome stays, except that a failure replaces a success. {@code withLock} calls this when its
+   * routine ends.
+   */
+  public final void recordOutcome(Outcome result) {
+    if (outcome == null || (outcome.isSuccess() && !result.isSuccess())) {
+      acquisition.outcome = result.fields();
+      outcome = result;
+    }
   }
 
   boolean release(Duration after) {

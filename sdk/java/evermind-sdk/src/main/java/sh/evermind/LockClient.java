@@ -107,6 +107,12 @@ public interface LockClient extends LockSource, AutoCloseable {
   void release(String key, String uuid, Duration after) throws InterruptedException;
 
   /**
+   * Like {@link #release(String, String, Duration)}, and records an outcome in the lock's history.
+   */
+  void release(String key, String uuid, Duration after, Outcome outcome)
+      throws InterruptedException;
+
+  /**
    * Releases a grant within the client's timeout, even if the thread is interrupted.
    *
    * @param after the time for which no client can acquire the lock: 0 to 366 days, and at most the

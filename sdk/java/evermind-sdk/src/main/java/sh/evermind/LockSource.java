@@ -43,7 +43,7 @@ public interface LockSource {
   /**
    * Acquires a lock, runs the routine in this thread, and releases the lock. If the lock is lost,
    * the thread is interrupted. An acquire within the routine that would wait for this lock throws
-   * {@link IllegalStateException} at once.
+   * {@link IllegalStateException} at once. The release records the routine's {@link Outcome}.
    *
    * @return the routine's result
    * @throws E the routine's own exception, which takes precedence over a loss

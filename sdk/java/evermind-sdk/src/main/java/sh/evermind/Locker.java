@@ -68,7 +68,14 @@ public abstract sealed class Locker implements LockSource permits Evermind, Sess
       throws E, InterruptedException {
     Objects.requireNonNull(routine, "routine");
     try (HeldLock lock = lock(request)) {
-      return new Scope(core, request, lock).run(routine);
+      try {
+        T result = new Scope(core, request, lock).run(routine);
+        lock.recordOutcome(lock.hold.loss.failure() == null ? Outcome.SUCCESS : Outcome.FAILURE);
+        return result;
+      } catch (Throwable e) {
+        lock.recordOutcome(Outcome.failure(e));
+        throw e;
+      }
     }
   }
 

@@ -41,12 +41,14 @@ record PlainCall<T>(Core core, Callers.Task task, Function<Reply, T> result) {
         });
   }
 
-  static PlainCall<Void> release(Core core, String key, String uuid, Duration after) {
+  static PlainCall<Void> release(
+      Core core, String key, String uuid, Duration after, Map<String, String> outcome) {
     Call call =
         Release.call(
             Arguments.key(core.prefix, key),
             Arguments.token("uuid", uuid, 128),
-            Arguments.after(after));
+            Arguments.after(after),
+            outcome);
     Callers.Task request = core.task(call);
     Callers.Task task =
         done -> {

@@ -51,6 +51,9 @@ public final class Acquisition {
   /** The keys, without the client's prefix. Once a pool is granted, only its member. */
   public volatile List<String> keys;
 
+  /** The fields that record an outcome with the release. Any thread may set them. */
+  public volatile Map<String, String> outcome = Map.of();
+
   public final String uuid;
   public final Core core;
 
@@ -235,7 +238,7 @@ public final class Acquisition {
   }
 
   private Call releaseCall(Duration after) {
-    return Release.call(core.prefix + keys.get(0), uuid, after).settling(call);
+    return Release.call(core.prefix + keys.get(0), uuid, after, outcome).settling(call);
   }
 
   private Duration lease() {

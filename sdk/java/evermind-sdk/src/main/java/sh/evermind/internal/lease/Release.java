@@ -75,12 +75,17 @@ public final class Release implements TimerGroup.Member {
   }
 
   /** Returns the request of a release. One key is enough for a multi-key grant. */
-  public static Call call(String key, String uuid, Duration after) {
+  public static Call call(String key, String uuid, Duration after, Map<String, String> outcome) {
     JsonObject body = new JsonObject(Map.of("key", key, "uuid", uuid));
     if (!after.isZero()) {
       body.put("after", after.toMillis());
     }
-    return Call.post(Call.RELEASE, body);
+    if (outcome.isEmpty()) {
+      return Call.post(Call.RELEASE, body);
+    }
+    JsonObject withOutcome = new JsonObject(body);
+    withOutcome.putAll(outcome);
+    return Call.post(Call.RELEASE, withOutcome).orElse(body);
   }
 
   /** Reports the first outcome. The returned task does nothing: a release cannot be cancelled. */
