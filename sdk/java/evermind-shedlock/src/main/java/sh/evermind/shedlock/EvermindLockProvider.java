@@ -11,6 +11,7 @@ import sh.evermind.Grant;
 import sh.evermind.HeldLock;
 import sh.evermind.LockClient;
 import sh.evermind.LockRequest;
+import sh.evermind.Outcome;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.LockNotAcquiredException;
 
@@ -82,6 +83,15 @@ public final class EvermindLockProvider implements ExtensibleLockProvider {
     }
     throw new IllegalStateException(
         "the lock of this task is not renewed\nhint: use EvermindLockProvider.renewing");
+  }
+
+  /**
+   * Sets the outcome of the innermost task that runs in this thread, as {@link Grant#recordOutcome}
+   * does. ShedLock does not tell a provider how a task has ended, so the Spring Boot starter calls
+   * this for each method with {@code @SchedulerLock}. Outside a task it has no effect.
+   */
+  public static void recordOutcome(Outcome outcome) {
+    TaskGrant.innermost().ifPresent(grant -> grant.recordOutcome(outcome));
   }
 
   /**

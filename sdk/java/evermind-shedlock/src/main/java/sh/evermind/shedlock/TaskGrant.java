@@ -6,6 +6,8 @@ import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Deque;
+import java.util.Objects;
+import java.util.Optional;
 import net.javacrumbs.shedlock.support.LockException;
 import sh.evermind.Grant;
 import sh.evermind.HeldLock;
@@ -40,15 +42,14 @@ final class TaskGrant {
     OF_THREAD.get().push(registration);
   }
 
+  static Optional<Grant> innermost() {
+    return OF_THREAD.get().stream().map(Reference::get).filter(Objects::nonNull).findFirst();
+  }
+
   static Grant current() {
-    for (Reference<Grant> reference : OF_THREAD.get()) {
-      Grant grant = reference.get();
-      if (grant != null) {
-        return grant;
-      }
-    }
-    throw new IllegalStateException(
-        "this thread runs no locked task\nhint: call this in the method that has @SchedulerLock");
+    String message =
+        "this thread runs no locked task\nhint: call this in the method that has @SchedulerLock";
+    return innermost().orElseThrow(() -> new IllegalStateException(message));
   }
 
   /** Sets the remaining time of a lease that is not renewed. Returns false if the lock was lost. */

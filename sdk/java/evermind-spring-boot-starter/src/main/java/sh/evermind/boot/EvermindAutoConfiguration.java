@@ -3,16 +3,20 @@ package sh.evermind.boot;
 import java.util.List;
 import java.util.concurrent.Executor;
 import net.javacrumbs.shedlock.core.LockProvider;
+import org.springframework.aop.Advisor;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Role;
 import org.springframework.integration.support.locks.DistributedLock;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.scheduling.TaskScheduler;
@@ -61,6 +65,14 @@ public final class EvermindAutoConfiguration {
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass({LockProvider.class, EvermindLockProvider.class})
   static class ShedLockConfiguration {
+    // In ShedLock's other mode the beans have no proxies, and adding some could break injection.
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    @ConditionalOnBean(type = "net.javacrumbs.shedlock.spring.aop.MethodProxyScheduledLockAdvisor")
+    static Advisor evermindTaskOutcomeAdvisor() {
+      return new TaskOutcomeAdvisor();
+    }
+
     @Bean
     @ConditionalOnMissingBean(LockProvider.class)
     EvermindLockProvider evermindLockProvider(LockClient client, EvermindProperties properties) {
