@@ -181,7 +181,7 @@ public final class Evermind extends Locker implements LockClient {
 
     /** Sets the API key. The default is {@code EVERMIND_API_KEY}. */
     public Builder apiKey(String apiKey) {
-      settings.apiKey = Reloadable.of(Arguments.token("apiKey", apiKey, 1_024));
+      settings.apiKey = Reloadable.of(Arguments.token("the API key", apiKey, 1_024));
       return this;
     }
 

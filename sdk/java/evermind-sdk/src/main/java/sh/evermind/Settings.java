@@ -96,7 +96,7 @@ final class Settings {
 
   Reloadable<String> resolveApiKey() {
     String missing =
-        "the API key is missing; hint: set EVERMIND_API_KEY or EVERMIND_API_KEY_FILE, or use Builder.apiKey";
+        "the API key is missing or empty; hint: set EVERMIND_API_KEY or EVERMIND_API_KEY_FILE, or use Builder.apiKey";
     return Optional.ofNullable(apiKey)
         .or(() -> variable("EVERMIND_API_KEY").map(key -> Reloadable.of(checkApiKey(key))))
         .or(() -> variable("EVERMIND_API_KEY_FILE").map(file -> apiKeyFile(Path.of(file))))

@@ -43,7 +43,8 @@ public final class Arguments {
   /** Checks a secret, which the message must not repeat. */
   public static String token(String name, String value, int lengthMax) {
     int length = Objects.requireNonNull(value, name).length();
-    if (length < 1 || length > lengthMax || !value.chars().allMatch(c -> c > ' ' && c <= '~')) {
+    require(length > 0, name + " is empty");
+    if (length > lengthMax || !value.chars().allMatch(c -> c > ' ' && c <= '~')) {
       throw new IllegalArgumentException(
           name + " must be 1 to " + lengthMax + " visible ASCII characters");
     }

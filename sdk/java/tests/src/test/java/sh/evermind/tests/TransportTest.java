@@ -78,6 +78,21 @@ class TransportTest {
   }
 
   @Test
+  void lossNamesALeaseThatIsTooShort() throws Exception {
+    String grant =
+        "{\"acquired\":true,\"fencingToken\":1,\"expiresIn\":0,\"waited\":0,\"config\":{\"lease\":30}}";
+    try (Evermind evermind =
+        Evermind.builder()
+            .endpoints(serve(reply(200, grant)))
+            .apiKey("key")
+            .timeout(TIMEOUT)
+            .build()) {
+      var loss = assertThrows(EvermindException.class, () -> evermind.lock("k"));
+      assertTrue(loss.getMessage().contains("lease is only 30 ms"), loss.getMessage());
+    }
+  }
+
+  @Test
   void deeplyNestedResponseIsAnError() throws Exception {
     assertNotUnderstood(serve(reply(200, "[".repeat(1 << 20))));
   }

@@ -31,6 +31,10 @@ final class LeasedHold extends Hold implements Renewal.Target {
     lease =
         Durations.ofMillis(
             grant.body().getObject("config").getDouble("lease", expiresIn.toMillis()));
+    if (lease.toSeconds() == 0) {
+      // Its unit is probably wrong.
+      loss.hint = "; hint: its lease is only " + lease.toMillis() + " ms";
+    }
     expiry = Moment.after(expiresIn);
     renewal = new Renewal(core.transport, this, loss, lease, grant);
   }

@@ -27,6 +27,9 @@ public final class Loss {
   /** The latest failure of a renewal, which explains an expiry, or null. */
   volatile Failure trouble;
 
+  /** A text for the end of the message. */
+  volatile String hint = "";
+
   private final Watchdog watchdog;
   private final String key;
   private final Loss session;
@@ -53,7 +56,11 @@ public final class Loss {
     Failure detail = cause == NOT_RENEWED ? (session == null ? this : session).trouble : null;
     String why = cause.message() + (detail == null ? "" : ": " + detail.message());
     return new Failure(
-        "lock_lost", what + why, 0, Duration.ZERO, (detail == null ? cause : detail).cause());
+        "lock_lost",
+        what + why + hint,
+        0,
+        Duration.ZERO,
+        (detail == null ? cause : detail).cause());
   }
 
   /** Runs a callback in a pool after the loss, or in the calling thread if that has happened. */
