@@ -107,6 +107,10 @@ public final class Acquisition {
     } else if (core.owner != null) {
       body.putIfAbsent("owner", core.owner);
     }
+    if (kind == Kind.CANDIDATE) {
+      // The console tells a standby by it.
+      body.putIfAbsent("metadata", Map.of("election", true));
+    }
     span = core.reporter.ask(hook -> hook.acquireStarted(keys.get(0)));
     traceparent =
         core.reporter.traceparent(
