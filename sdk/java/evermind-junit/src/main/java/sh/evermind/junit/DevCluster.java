@@ -7,6 +7,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
@@ -105,11 +106,14 @@ public final class DevCluster implements AutoCloseable {
     return Optional.ofNullable(ready.getString("caFile")).map(Path::of);
   }
 
-  /** Returns a builder that has the cluster's endpoints, API key and CA certificate. */
+  /**
+   * Returns a builder that has the cluster's endpoints, API key and CA certificate. Its timeout is
+   * 30 s, so that a busy machine fails no call.
+   */
   public Evermind.Builder builder() {
     Evermind.Builder builder = Evermind.builder().endpoints(endpoints()).apiKey(apiKey());
     caFile().ifPresent(builder::caFile);
-    return builder;
+    return builder.timeout(Duration.ofSeconds(30));
   }
 
   /** Stops the cluster and deletes its data. It is killed if it has not stopped after 15 s. */

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.reflect.InvocationHandler;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -15,7 +16,6 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.function.Executable;
 import sh.evermind.Evermind;
 import sh.evermind.errors.AuthenticationException;
 import sh.evermind.junit.DevCluster;
@@ -66,14 +66,14 @@ class LockProviderTest extends ProviderFixture {
 
   @Test
   void aGrantThatArrivesAfterItsLeaseIsNotUsed() throws Exception {
-    // A fast machine sometimes gets the grant within 1 ms.
-    Executable attempts =
-        () -> {
-          for (int i = 0; i < 1_000; i++) {
-            provider.lock(config(Duration.ofMillis(1), ZERO));
-          }
+    InvocationHandler delay =
+        (proxy, method, arguments) -> {
+          Object grant = method.invoke(client, arguments);
+          await(this::isFree);
+          return grant;
         };
-    assertNull(assertThrows(LockException.class, attempts).getCause());
+    var late = new EvermindLockProvider(intercepted(delay));
+    assertNull(assertThrows(LockException.class, () -> late.lock(config(SHORT, ZERO))).getCause());
   }
 
   @Test
@@ -100,7 +100,8 @@ class LockProviderTest extends ProviderFixture {
 
   @Test
   void aTaskThatOutlastsLockAtLeastForUnlocksAtOnce() throws Exception {
-    SimpleLock lock = lock(HOUR, SHORT);
+    // An acquire with such a short lockAtLeastFor would refuse a grant that takes 1 s.
+    SimpleLock lock = lock(HOUR, ZERO).extend(HOUR, SHORT).orElseThrow();
     long start = System.nanoTime();
     await(() -> System.nanoTime() - start > SHORT.toNanos());
     lock.unlock();

@@ -26,7 +26,7 @@ class OutageTest {
   @Test
   void everyOperationFailsWithALockException() throws Exception {
     DevCluster cluster = DevCluster.start();
-    try (Evermind client = cluster.builder().build()) {
+    try (Evermind client = cluster.builder().timeout(Duration.ofSeconds(10)).build()) {
       var provider = new EvermindLockProvider(client);
       SimpleLock first = provider.lock(config("first")).orElseThrow();
       SimpleLock second = provider.lock(config("second")).orElseThrow();

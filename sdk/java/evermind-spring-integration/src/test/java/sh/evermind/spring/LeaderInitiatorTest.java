@@ -68,7 +68,7 @@ class LeaderInitiatorTest extends RegistryFixture {
   void theFollowerLeadsOnceTheLeaseOfAnUnreachableLeaderExpires(DevCluster cluster)
       throws Exception {
     try (var link = new Link(cluster.endpoints().get(0));
-        Evermind remote = cluster.builder().endpoints(link.endpoint()).build()) {
+        Evermind remote = cluster.builder().endpoints(link.endpoint()).timeout(SHORT).build()) {
       Member first = new Member(new EvermindLockRegistry(remote, SHORT));
       HeldLock term = first.granted.take();
       Member second = new Member(rival);

@@ -14,7 +14,7 @@ import sh.evermind.junit.EvermindExtension;
 
 @ExtendWith(EvermindExtension.class)
 class ReadmeTest {
-  /** Runs an example in its own JVM, which must exit by itself, and returns its output. */
+  /** Runs an example in its own JVM, which must exit by itself, and returns its stdout. */
   static String run(String example, DevCluster cluster, String... options) throws Exception {
     ProcessBuilder builder = Threads.java(example);
     builder.command().addAll(1, List.of(options));
@@ -23,17 +23,20 @@ class ReadmeTest {
     cluster
         .caFile()
         .ifPresent(file -> builder.environment().put("EVERMIND_CA_FILE", file.toString()));
-    // Warnings on a busy machine could fill a pipe, which would keep the JVM from exiting.
+    // Warnings on a busy machine must neither change the result nor fill a pipe.
+    Path errors = Files.createTempFile("evermind-test-", ".log");
+    builder.redirectErrorStream(false).redirectError(errors.toFile());
     Path log = Files.createTempFile("evermind-test-", ".log");
     Process process = builder.redirectOutput(log.toFile()).start();
     try {
       int status = process.waitFor();
       String output = String.join("\n", Files.readAllLines(log));
-      assertEquals(0, status, output);
+      assertEquals(0, status, output + Files.readString(errors));
       return output;
     } finally {
       process.destroyForcibly();
       Files.delete(log);
+      Files.delete(errors);
     }
   }
 

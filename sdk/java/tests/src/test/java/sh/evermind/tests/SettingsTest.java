@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.time.Duration;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
@@ -31,8 +30,7 @@ class SettingsTest {
   void truncatedKeyAndPipeKeepThePreviousKey(DevCluster cluster, @TempDir Path directory)
       throws Exception {
     Path file = Files.writeString(directory.resolve("key"), KEY);
-    try (Evermind evermind =
-        cluster.builder().apiKeyFile(file).timeout(Duration.ofSeconds(30)).build()) {
+    try (Evermind evermind = cluster.builder().apiKeyFile(file).build()) {
       // Each 401 makes the client read the file. The message for an incomplete key differs.
       String first = refusal(evermind);
       Files.writeString(file, KEY.substring(0, 30));

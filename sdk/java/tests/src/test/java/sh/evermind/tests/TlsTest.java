@@ -32,13 +32,13 @@ class TlsTest {
   @Test
   void clientTrustsOnlyTheGivenCa(@TempDir Path directory) throws Exception {
     try (DevCluster cluster = DevCluster.start("--tls")) {
-      try (Evermind evermind = builder(cluster).build()) {
+      try (Evermind evermind = cluster.builder().build()) {
         assertTrue(evermind.withLock("tls", HeldLock::isHeld));
       }
       // With EVERMIND_CA_FILE.
       assertTrue(ReadmeTest.run("FirstLock", cluster).startsWith("fencing token "));
 
-      Evermind.Builder systemCas = builder(cluster).sslContext(SSLContext.getDefault());
+      Evermind.Builder systemCas = cluster.builder().sslContext(SSLContext.getDefault());
       try (Evermind evermind = systemCas.build()) {
         var failure = assertThrows(EvermindException.class, () -> evermind.get("tls"));
         assertEquals("untrusted_certificate", failure.code());
@@ -55,7 +55,7 @@ class TlsTest {
     Files.write(
         file,
         ((X509TrustManager) system.getTrustManagers()[0]).getAcceptedIssuers()[0].getEncoded());
-    try (Evermind evermind = builder(cluster).caFile(file).build()) {
+    try (Evermind evermind = cluster.builder().caFile(file).build()) {
       assertUntrusted(evermind);
       Files.write(file, Files.readAllBytes(cluster.caFile().orElseThrow()));
       assertTrue(evermind.get("tls").isEmpty());
@@ -65,9 +65,9 @@ class TlsTest {
   private static void assertNameIsVerified(DevCluster cluster) throws Exception {
     int port = URI.create(cluster.endpoints().get(0)).getPort();
     try (Tunnel tunnel = new Tunnel(port);
-        Evermind right = builder(cluster).endpoints("https://localhost:1").build();
-        Evermind wrong = builder(cluster).endpoints("https://wrong.example").build();
-        Evermind underscore = builder(cluster).endpoints("https://wrong_name").build()) {
+        Evermind right = cluster.builder().endpoints("https://localhost:1").build();
+        Evermind wrong = cluster.builder().endpoints("https://wrong.example").build();
+        Evermind underscore = cluster.builder().endpoints("https://wrong_name").build()) {
       ProxySelector previous = ProxySelector.getDefault();
       ProxySelector.setDefault(tunnel.selector());
       try {
@@ -91,7 +91,7 @@ class TlsTest {
         };
     ProxySelector previous = ProxySelector.getDefault();
     try (Tunnel tunnel = new Tunnel(URI.create(cluster.endpoints().get(0)).getPort(), cancel);
-        Evermind evermind = builder(cluster).endpoints("https://localhost:1").build()) {
+        Evermind evermind = cluster.builder().endpoints("https://localhost:1").build()) {
       ProxySelector.setDefault(tunnel.selector());
       Threads.until(
           () -> {
@@ -103,11 +103,6 @@ class TlsTest {
     } finally {
       ProxySelector.setDefault(previous);
     }
-  }
-
-  /** The first handshake of a JVM can take seconds on a busy machine. */
-  private static Evermind.Builder builder(DevCluster cluster) {
-    return cluster.builder().timeout(Duration.ofSeconds(30));
   }
 
   private static void assertUntrusted(Evermind evermind) {
@@ -137,7 +132,7 @@ class TlsTest {
   void endpointWithoutTlsFailsAtOnce() throws Exception {
     try (DevCluster cluster = DevCluster.start("--nodes", "1")) {
       String url = cluster.endpoints().get(0).replace("http:", "https:");
-      try (Evermind evermind = builder(cluster).endpoints(List.of(url)).build()) {
+      try (Evermind evermind = cluster.builder().endpoints(List.of(url)).build()) {
         // Retries would take at least 28 s.
         var failure =
             assertTimeout(

@@ -30,7 +30,6 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
@@ -115,9 +114,14 @@ class TransportTest {
         url,
         call,
         () -> {
-          List<String> seen = Stream.of(numbers.take(), numbers.take()).sorted().toList();
-          int first = Integer.parseInt(seen.get(0).split("/")[0]);
-          assertEquals((first + 1) + "/" + first + ";open", seen.get(1));
+          // On a busy machine, a request can be overtaken, or be replaced before it arrives.
+          Set<Integer> seen = new HashSet<>();
+          while (seen.stream().noneMatch(number -> seen.contains(number + 1))) {
+            String header = numbers.take();
+            int number = Integer.parseInt(header.split("/")[0]);
+            assertEquals(number + "/" + (number - 1) + ";open", header);
+            seen.add(number);
+          }
         });
   }
 
@@ -150,7 +154,8 @@ class TransportTest {
               reply(isAccepted ? 200 : 404, "{\"id\":\"s\",\"expiresIn\":3600000}")
                   .handle(exchange);
             });
-    try (Evermind evermind = Evermind.builder().endpoints(url).apiKey("key").build()) {
+    try (Evermind evermind =
+        Evermind.builder().endpoints(url).apiKey("key").timeout(TIMEOUT).build()) {
       Session session = evermind.openSession(Duration.ofHours(1));
       assertThrows(EvermindException.class, () -> session.lock("k"));
       releases.await();

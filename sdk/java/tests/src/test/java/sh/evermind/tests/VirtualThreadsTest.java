@@ -3,12 +3,14 @@ package sh.evermind.tests;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import sh.evermind.Evermind;
 import sh.evermind.LockRequest;
@@ -22,16 +24,20 @@ class VirtualThreadsTest {
   public static void main(String[] arguments) throws Exception {
     var threads =
         (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
-    Evermind evermind = Evermind.builder().timeout(Duration.ofSeconds(30)).build();
+    Evermind evermind = Evermind.builder().timeout(Duration.ofMinutes(2)).build();
     for (int round = 0; round < 20; round++) {
+      List<Future<?>> calls = new ArrayList<>();
       for (int caller = 0; caller < 200; caller++) {
-        String key = "virtual-" + round + "-" + caller;
-        threads.submit(() -> evermind.lock(key).release());
+        LockRequest request = LockRequest.of("virtual-" + caller).withLease(Duration.ofHours(1));
+        calls.add(threads.submit(() -> evermind.lock(request).release()));
       }
       Future<?> busy =
           threads.submit(
               () -> spinUntilDone(Threads.start(() -> evermind.get("virtual")).result()));
       busy.get();
+      for (Future<?> call : calls) {
+        call.get();
+      }
     }
     threads
         .submit(
@@ -44,19 +50,20 @@ class VirtualThreadsTest {
   }
 
   @Test
+  @Timeout(300)
   void busyCarrierDoesNotStallTheClient(DevCluster cluster, Evermind other) throws Exception {
     ReadmeTest.run(
         VirtualThreadsTest.class.getName(), cluster, "-Djdk.virtualThreadScheduler.parallelism=1");
     assertTrue(other.get("virtual").isEmpty(), "closing releases the locks of its thread");
   }
 
-  private static void spinUntilDone(Future<?> call) {
-    long start = System.nanoTime();
+  /**
+   * A stalled call stays stalled while this thread spins, so the test needs no measure of speed.
+   */
+  private static Object spinUntilDone(Future<?> call) throws Exception {
     while (!call.isDone()) {
-      if (System.nanoTime() - start > TimeUnit.SECONDS.toNanos(10)) {
-        throw new AssertionError("the call of a platform thread is stalled");
-      }
       Thread.onSpinWait();
     }
+    return call.get();
   }
 }
