@@ -32,8 +32,11 @@ SERVE = """exec pg_virtualenv -t -o ssl=off sh -c 'echo "$PGUSER $PGPASSWORD" >&
 
 class Database:
     def __init__(self, stack):
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        # While this socket is bound, Linux gives its port to no other test. PostgreSQL can still listen on it.
+        reservation = stack.enter_context(socket.socket())
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        port = reservation.getsockname()[1]
         self.environment = {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGDATABASE": "postgres"}
         server = subprocess.Popen(
             ["sh", "-c", SERVE],
