@@ -28,6 +28,7 @@ function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled,
   const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
   const down = members.filter((member) => isDown(member, leader)).length;
   if (down > 0) return ['warn', 'Degraded', `${plural(down, 'node')} unreachable. ${spare}`];
+  if (healthy === null && !members.every(({ reachable }) => reachable)) return ['neutral', 'Unknown', 'Only the leader can tell'];
   // Only the leader knows whether the members are caught up.
   if (healthy === null) return ['ok', 'Available', `All ${members.length} nodes respond`];
   return [healthy ? 'ok' : 'warn', healthy ? 'Healthy' : 'Degraded', members.length === 1 ? 'A single node' : spare];
