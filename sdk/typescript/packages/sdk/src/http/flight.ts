@@ -115,6 +115,10 @@ export class Flight {
     }
   }
 
+  get isBatch(): boolean {
+    return this.#entries.length > 1;
+  }
+
   send(): void {
     let overdue = Infinity;
     let limit = Infinity;
@@ -185,7 +189,7 @@ export class Flight {
     }
     if (response.status === 202 && this.#request.onHead) response = withFinalStatus(response);
     if (response.status === 401) this.#wire.apiKey?.reload();
-    if (this.#entries.length > 1) this.#receiveBatch(response);
+    if (this.isBatch) this.#receiveBatch(response);
     else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
     if (this.#entries[0]?.message.path.startsWith('/lock/'))
       this.#wire.prober.record(this.endpoint, response);

@@ -178,14 +178,15 @@ export class PendingCall implements QueuedCall {
       if (!this.#attempts.hasTimely) this.#enqueue(false);
     } else if (!reply || temporary) this.#onFailure(flight, outcome);
     else if (error && this.#operation && rejectsClientId(error)) this.#changeClientId(flight, outcome, reply);
-    else if (this.#wait && isQueued(reply) && flight.lane !== 'waits') this.#onQueued(flight, this.#wait);
+    else if (flight.isBatch && isQueued(reply)) this.#onQueued(flight);
     else this.#accept(flight, reply);
   }
 
-  #onQueued({ endpoint }: Flight, wait: Wait): void {
+  /** Even an acquire that does not wait is queued, if its uuid has a position at a lock that is being handed on. */
+  #onQueued({ endpoint }: Flight): void {
     // A hedged batch reports it twice.
-    if (this.lane === 'waits' && this.#attempts.hasTimely) return;
-    wait.recordQueued();
+    if (!this.isBatchable && this.#attempts.hasTimely) return;
+    this.#wait?.recordQueued();
     // The node keeps the queue position until the acquire is repeated there as a single request.
     this.#pinned = endpoint;
     this.#stopBatching();
