@@ -22,8 +22,8 @@ test(
     const cluster = await Cluster.start();
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
-    // A release that fails during the election delays the other tasks by one lease.
-    const terms = { wait: Infinity, lease: 20_000 };
+    // On a busy machine, a debug build can take 25 s for the first batches. The lease outlasts that.
+    const terms = { wait: Infinity, lease: 60_000 };
     const pool = { key: 'pool', limit: LIMIT, ...terms };
     // Holds all permits until the tasks are waiting.
     const gate = await evermind.lock({ ...pool, permits: LIMIT });
@@ -42,7 +42,9 @@ test(
     await until('tasks are waiting', async () => ((await evermind.getLock(pool))?.waiting ?? 0) >= 40);
     await gate.release();
 
-    expect((await tasks).filter(({ status }) => status === 'rejected')).toEqual([]);
+    const reasons = (await tasks).flatMap((task) => (task.status === 'rejected' ? String(task.reason) : []));
+    // A report has only the message of a failed assertion.
+    expect(reasons, [...new Set(reasons)].join('; ')).toEqual([]);
     expect(done).toBe(TASKS);
     expect(most).toBeLessThanOrEqual(LIMIT);
   },
