@@ -45,11 +45,6 @@ impl Locks {
                 "a waiter for {name} has an incompatible lock type or permit limit"
             );
             let is_exclusive = lock.grants.mode() == Some(LockMode::Exclusive);
-            let lease_ms_max = if is_exclusive {
-                LONG_LEASE_MS_MAX
-            } else {
-                LEASE_MS_MAX
-            };
             ensure!(
                 lock.grants
                     .pool()
@@ -62,6 +57,13 @@ impl Locks {
                 ensure!(!leads || tokens.insert(token), "duplicate token {token}");
                 ensure!(token < self.next_token, "token {token} was not granted yet");
                 ensure!(token <= FENCING_TOKEN_MAX, "token {token} is too high");
+                // The expiry of a session's lock is its `maxHold`, which may be long in any mode.
+                let has_session = lock.grants.options_of(token).session.is_some();
+                let lease_ms_max = if is_exclusive || has_session {
+                    LONG_LEASE_MS_MAX
+                } else {
+                    LEASE_MS_MAX
+                };
                 ensure!(
                     grant.expires_at_ms == u64::MAX
                         || grant.expires_at_ms.saturating_sub(now_ms) <= lease_ms_max,
