@@ -32,6 +32,10 @@ pub enum Check {
     ForcedReleaseReport,
     /// An acquire that its client has settled is never granted.
     SettledWait,
+    /// A uuid holds one member of its pool at a time.
+    OneMember,
+    /// No free, unreserved member of a pool is idle while a connected client waits for the pool.
+    IdleMember,
     /// A restored cluster keeps the leases in its backup, ends all sessions, and holds off grants.
     Restore,
     /// A release is accepted only from a holder whose grant has 1 to 60 s left.
@@ -78,7 +82,7 @@ pub enum Check {
 
 impl Check {
     /// All rules, in the order used in reports.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 35] = [
         Self::MutualExclusion,
         Self::TokenUnique,
         Self::TokenOrder,
@@ -91,6 +95,8 @@ impl Check {
         Self::SessionLifetime,
         Self::ForcedReleaseReport,
         Self::SettledWait,
+        Self::OneMember,
+        Self::IdleMember,
         Self::Restore,
         Self::Acceptance,
         Self::AcceptedOrder,
@@ -133,6 +139,8 @@ impl Check {
             Self::SessionLifetime => ("K1", "session lifetime"),
             Self::ForcedReleaseReport => ("K2", "reported forced release"),
             Self::SettledWait => ("N", "settled wait"),
+            Self::OneMember => ("P1", "one member"),
+            Self::IdleMember => ("P2", "no idle member"),
             Self::Restore => ("R", "restore"),
             Self::Acceptance => ("A0", "acceptance"),
             Self::AcceptedOrder => ("A1", "order after an acceptance"),
@@ -191,7 +199,7 @@ mod tests {
         let codes = Check::ALL.map(Check::code);
         assert_eq!(
             codes.join(" "),
-            "M F1 F2 Q L X D1 D2 H K1 K2 N R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
+            "M F1 F2 Q L X D1 D2 H K1 K2 N P1 P2 R A0 A1 A2 A3 W0 W1 W2 W3 W4 W5 G T1 T2 T3 T4 T5 E LH DL S"
         );
     }
 }

@@ -185,7 +185,10 @@ fn outside_contract(record: &Record) -> Option<String> {
         return None;
     };
     let acquires = matches!(record.op, Op::Acquire { .. });
-    let holds = matches!(record.op, Op::Extend { .. } | Op::Release);
+    let holds = matches!(
+        record.op,
+        Op::Extend { .. } | Op::SetLease { .. } | Op::Release
+    );
     let is_known = match (status, code.as_str()) {
         (401, "unauthorized")
         | (403, "licence_inactive" | "forbidden")
@@ -195,16 +198,20 @@ fn outside_contract(record: &Record) -> Option<String> {
         | (423, "lock_held" | "evicted")
         | (503, "restoring")
         | (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
-        (409, "max_hold" | "session_lock") => matches!(record.op, Op::Extend { .. }),
+        (409, "max_hold" | "session_lock") => {
+            matches!(record.op, Op::Extend { .. } | Op::SetLease { .. })
+        }
         (409, "cluster_conflict") => {
-            record.session().is_some() || record.details.options != Options::default()
+            record.needs_version_3()
+                || record.session().is_some()
+                || record.details.options != Options::default()
         }
         (404, "session_not_found") => record.session().is_some(),
         (404, "lock_not_found") | (409, "not_owner" | "force_released") => holds,
         (409, "grant_ended" | "client_expired" | "operation_stale")
         | (422, "idempotency_mismatch") => record.idempotency.is_some(),
-        // An extension past 24 h.
-        (400, "invalid_request") => matches!(record.op, Op::Extend { .. }),
+        // An extension past the longest lease.
+        (400, "invalid_request") => matches!(record.op, Op::Extend { .. } | Op::SetLease { .. }),
         _ => false,
     };
     (!is_known).then(|| format!("{status} {code:?} is not a valid reply to this operation"))

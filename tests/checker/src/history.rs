@@ -28,6 +28,12 @@ use self::options::Options;
 use self::sessions::{OpenSession, SessionOp};
 use self::watched::Watched;
 
+/// The lease of a request with `noExpiry`.
+pub const NO_EXPIRY: u64 = u64::MAX;
+
+/// The longest lease in ms: 366 days. Responses also show it for a lease without expiry.
+pub const LONGEST_LEASE_MS: u64 = 31_622_400_000;
+
 /// A time on the history's clock, in nanoseconds since the history began.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -39,7 +45,7 @@ pub struct Moment(pub u64);
 pub enum Op {
     /// `POST /lock/acquire`.
     Acquire {
-        /// The requested lease, in ms; 0 for a lock of a session.
+        /// The requested lease in ms, or [`NO_EXPIRY`]; 0 for a lock of a session.
         lease_ms: u64,
         /// Number of attempts after the first.
         retry_attempts: u32,
@@ -55,6 +61,11 @@ pub enum Op {
     Extend {
         /// Time to add to the lease, in ms.
         extend_by_ms: u64,
+    },
+    /// `POST /lock/extend` with `lease` or `noExpiry`.
+    SetLease {
+        /// The new remaining time in ms, or [`NO_EXPIRY`].
+        lease_ms: u64,
     },
     /// `POST /lock/release`.
     Release,
@@ -200,7 +211,7 @@ impl Reply {
                 waited_ms: number("waited"),
                 attempts,
             },
-            (200, Op::Extend { .. }) => Self::Extended {
+            (200, Op::Extend { .. } | Op::SetLease { .. }) => Self::Extended {
                 token: number("fencingToken"),
                 expires_in_ms: number("expiresIn"),
             },
@@ -312,7 +323,7 @@ pub struct Record {
     /// The id of the node that received the request.
     pub node: u64,
     /// The lock key, or the prefix of a listing. Written `identity:key` unless the lock belongs to
-    /// the tenant of the cluster's first API key.
+    /// the tenant of the cluster's first API key. A granted acquire of a pool has its member here.
     pub key: String,
     /// The acquisition's uuid; empty if the server generated it and the client never received it.
     pub uuid: String,
@@ -335,11 +346,37 @@ pub struct Record {
 }
 
 impl Record {
-    /// The locks that the request acts on: all locks of a multi-key acquisition, or else `key`.
+    /// The locks that the request may act on: all locks of a multi-key acquisition, all members of
+    /// a pool for a release or an acquire that reports no grant, or else `key`.
     pub fn locks(&self) -> impl Iterator<Item = &str> {
-        let keys = &self.details.options.keys;
+        let Options { keys, any_of, .. } = &self.details.options;
+        let is_for_pool = matches!(self.op, Op::Acquire { .. } | Op::Release)
+            && !matches!(self.reply, Reply::Granted { .. })
+            && !any_of.is_empty();
+        let keys = if is_for_pool { any_of } else { keys };
         let only = keys.is_empty().then_some(&self.key);
         keys.iter().chain(only).map(String::as_str)
+    }
+
+    /// The first key of the request, whichever member of a pool it was granted.
+    pub fn first_key(&self) -> &str {
+        match (&self.op, self.details.options.any_of.first()) {
+            (Op::Acquire { .. }, Some(first)) => first,
+            _ => &self.key,
+        }
+    }
+
+    /// Returns `true` if the request uses a pool, a hold, or a lease of cluster version 3.
+    pub fn needs_version_3(&self) -> bool {
+        const DAY_MS: u64 = 86_400_000;
+        let options = &self.details.options;
+        match self.op {
+            Op::Acquire { lease_ms, .. } => {
+                lease_ms > DAY_MS || options.is_hold || !options.any_of.is_empty()
+            }
+            Op::SetLease { .. } => true,
+            _ => options.after_ms > DAY_MS,
+        }
     }
 
     /// The id of the session that the request opened or names.

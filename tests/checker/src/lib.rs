@@ -11,6 +11,7 @@ pub mod health;
 pub mod history;
 pub mod linearize;
 pub mod log_checker;
+pub mod pools;
 pub mod records;
 pub mod rules;
 pub mod spec;

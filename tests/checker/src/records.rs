@@ -4,6 +4,7 @@
 //! both sides. The format has no field names, so only the order and the types of the fields matter.
 
 mod locks;
+mod options;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -18,12 +19,13 @@ use evermind_lock::outcome::RevokeReason;
 use evermind_lock::record::RecordKey;
 use evermind_lock::table::LockTable;
 use evermind_storage::codec;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 pub use self::locks::{
-    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, LockRecord, OptionsRecord, OriginRecord,
+    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord, OriginRecord,
     WaiterRecord, WaitingRequest,
 };
+pub use self::options::OptionsRecord;
 pub use self::requests::{
     ClientRecord, IdempotencyRecord, KeptAnswer, KeptRequest, KeptState, NodeRecord, RequestName,
 };
@@ -32,7 +34,7 @@ pub use self::requests::{
 pub type Records = BTreeMap<RecordKey, TableRecord>;
 
 /// A record of the lock table. The variants are in the order of the server's enum.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum TableRecord {
     /// Clocks and counters.
     Meta(MetaRecord),
@@ -75,7 +77,7 @@ pub enum TableRecord {
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct RosterRecord {
     /// The name of each member that has one.
     pub names: BTreeMap<NodeId, NodeName>,
@@ -86,7 +88,7 @@ pub struct RosterRecord {
 }
 
 /// A session: its locks are held for as long as its client sends keep-alives.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SessionRecord {
     /// The tenant whose locks the session can hold.
     pub identity: IdentityId,
@@ -111,7 +113,7 @@ pub struct SessionRecord {
 }
 
 /// The notice of a forced release.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ForcedReleaseRecord {
     /// The fencing token of the released grant.
     pub token: u64,
@@ -126,7 +128,7 @@ pub struct ForcedReleaseRecord {
 }
 
 /// The table's clocks and counters.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct MetaRecord {
     /// Cluster time, in ms.
     pub now_ms: u64,
@@ -163,7 +165,7 @@ pub struct MetaRecord {
 }
 
 /// An API key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ApiKeyRecord {
     /// The key's public id.
     pub id: KeyId,
@@ -176,7 +178,7 @@ pub struct ApiKeyRecord {
 }
 
 /// A licence.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct LicenceRecord {
     /// The name given by the operator.
     pub name: LicenceName,
@@ -201,7 +203,7 @@ pub struct LicenceRecord {
 }
 
 /// The attempts charged to the licence.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct UsageRecord {
     /// Start of the current period, in ms since the Unix epoch.
     pub start_ms: u64,

@@ -7,6 +7,7 @@ mod fenced_store;
 mod holder_views;
 mod max_hold;
 mod mutual_exclusion;
+mod one_member;
 mod queue_order;
 mod reads;
 mod real_time;
@@ -27,8 +28,8 @@ use crate::verdict::Verdict;
 /// A function that returns the log index at which an acquire joined the queue, if it is known.
 pub type EntryIndex<'a> = &'a dyn Fn(&Record) -> Option<u64>;
 
-/// Checks the rules that need no log: M, F1, F2, L, X, D1, D2, H, K1, K2, N, and the client-visible
-/// parts of W1 and W4.
+/// Checks the rules that need no log: M, F1, F2, L, X, D1, D2, H, K1, K2, N, P1, and the
+/// client-visible parts of W1 and W4.
 ///
 /// Queue order is checked only if `entry_index` is given: a client cannot see which waiters are
 /// ahead of it, nor that its node was unreachable. `entry_index` must return `None` for a waiter
@@ -55,6 +56,7 @@ pub fn check_history(
     violations.extend(max_hold::check(&grants, records));
     violations.extend(sessions::check(&grants, history, clocks));
     violations.extend(settled_waits::check(&grants, records));
+    violations.extend(one_member::check(&grants));
     violations.extend(real_time::check(records));
     violations.extend(exactly_once::check(&grants, records));
     let mut verdict = Verdict {

@@ -14,15 +14,17 @@ mod idempotency;
 mod licences;
 mod limits;
 mod logouts;
+mod long_locks;
 mod members;
 mod multi_key;
+mod pools;
 mod sessions;
 mod views;
 mod wait_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evermind_lock::audit::AuditEvent;
+use evermind_lock::audit::{AuditEntry, AuditEvent};
 use evermind_lock::command::{
     Action, AuditId, Command, Description, KeyHash, KeyId, LicenceId, NodeId, OpId, SessionId,
 };
@@ -111,9 +113,11 @@ pub struct Model {
     holdings: BTreeMap<Resource, Holding>,
     /// Maps each lock of a multi-key grant to the first lock, under which `holdings` has the grant.
     taken: BTreeMap<Resource, Resource>,
+    /// The locks that have been granted from a pool, and are still held.
+    pooled: BTreeSet<Resource>,
     /// Waiters by ticket.
     queues: BTreeMap<Resource, BTreeMap<u64, WaiterRecord>>,
-    /// The tickets of multi-key waiters in the queues of their other locks.
+    /// The tickets of multi-key and pool waiters in the queues of their other locks.
     places: BTreeMap<Resource, BTreeMap<u64, Resource>>,
     ticket_of: BTreeMap<(Resource, Holder), u64>,
     /// The tickets of waiters that have a connected request.
@@ -122,7 +126,7 @@ pub struct Model {
     /// The entries that each lock has in `deadlines` (for its first lease) and in `to_grant`.
     scheduled: BTreeMap<Resource, Scheduled>,
     /// Free locks with waiters, by the ticket of the first.
-    to_grant: BTreeMap<u64, Resource>,
+    to_grant: BTreeSet<(u64, Resource)>,
     /// API keys that became invalid while requests waited with them, with the time and the reason.
     revoked: BTreeMap<KeyId, (u64, RevokeReason)>,
     budget: Budget,
@@ -318,22 +322,15 @@ impl Model {
                 },
                 _,
             ) => self.create_key(&licence, hash, terms),
-            (Action::BeginAudit(entry), _) => {
-                let id = self
-                    .audit
-                    .last_key_value()
-                    .map_or(1, |(AuditId(last), _)| last + 1);
-                let event = AuditEvent {
-                    at_ms: self.wall_ms,
-                    entry,
-                    outcome: None,
-                };
-                self.audit.insert(AuditId(id), event);
-                if self.audit.len() > AUDIT_EVENTS_MAX {
-                    self.audit.pop_first();
-                }
-                Outcome::Audited(AuditId(id))
-            }
+            (
+                Action::IssueApiKey {
+                    licence,
+                    hash,
+                    terms,
+                },
+                _,
+            ) => self.issue_key(licence, hash, Some(terms)),
+            (Action::BeginAudit(entry), _) => self.begin_audit(entry),
             (Action::EndAudit { event, outcome }, _) => {
                 if let Some(event) = self.audit.get_mut(&event) {
                     event.outcome.get_or_insert(outcome);
@@ -343,6 +340,23 @@ impl Model {
             (Action::DeleteApiKey { licence, hash }, _) => self.delete_key(&licence, hash),
             (Action::DeleteApiKeyById { licence, key }, _) => self.delete_key_by_id(licence, key),
         }
+    }
+
+    fn begin_audit(&mut self, entry: AuditEntry) -> Outcome {
+        let id = self
+            .audit
+            .last_key_value()
+            .map_or(1, |(AuditId(last), _)| last + 1);
+        let event = AuditEvent {
+            at_ms: self.wall_ms,
+            entry,
+            outcome: None,
+        };
+        self.audit.insert(AuditId(id), event);
+        if self.audit.len() > AUDIT_EVENTS_MAX {
+            self.audit.pop_first();
+        }
+        Outcome::Audited(AuditId(id))
     }
 }
 

@@ -68,7 +68,7 @@ impl TableState {
             let grant = view.oldest();
             let lock = LockState {
                 token: grant.fencing_token,
-                expires_ms: table.now_ms() + grant.expires_in_ms,
+                expires_ms: table.now_ms().saturating_add(grant.expires_in_ms),
                 waiting: view.waiting,
                 fifo: grant.fifo,
             };

@@ -83,6 +83,8 @@ pub(crate) fn crowd(step: &mut Step<'_>) -> Action {
         (2, sessions::keep_or_close),
         (2, forced::release),
         (3, forced::set_limit),
+        (1, forced::evict),
+        (1, locks::resume),
         (1, accounts::delete_key),
     ];
     one_of(step, WEIGHTS)

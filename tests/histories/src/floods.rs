@@ -22,6 +22,7 @@ struct Flood {
     /// The first of `key_count` consecutive keys.
     key: u64,
     key_count: u64,
+    is_pool: bool,
     first_holder: u64,
     mode: LockMode,
     lease_ms: u64,
@@ -32,6 +33,7 @@ struct Flood {
 impl Flood {
     fn new(step: &mut Step<'_>) -> Self {
         let caller = step.caller();
+        let is_pool = step.uses_version_3(50);
         let choices = &mut step.choices;
         let permits = LockMode::Permits {
             permits: 1,
@@ -50,6 +52,7 @@ impl Flood {
             caller,
             key: choices.within(keys),
             key_count: choices.within(key_counts),
+            is_pool,
             first_holder: choices.within(0..=7),
             mode,
             lease_ms: choices.within(500..=4_000),
@@ -69,6 +72,7 @@ impl Flood {
             caller: self.caller,
             claim: Claim {
                 mode: self.mode,
+                is_pool: self.is_pool && self.key_count > 1,
                 lifetime: Lifetime::new(self.lease_ms + number % 7, session),
                 ..Claim::exclusive(names::keys(key..key + self.key_count), 0)
             },

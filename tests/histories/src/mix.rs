@@ -12,6 +12,8 @@ pub enum Mix {
     SharedLock,
     /// Many clients of one semaphore, within seconds.
     Semaphore,
+    /// Overlapping pools of four keys that other requests want too, within seconds.
+    Pools,
     /// Floods of similar acquires by three tenants. Their grants and waits expire together, and
     /// more requests arrive during the backlog.
     Floods,

@@ -1,5 +1,6 @@
 //! The context in which one step is generated, and the values that several actions need.
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{KeyId, OpId, SessionId};
 use evermind_lock::names::Holder;
 use evermind_lock::table::LockTable;
@@ -19,10 +20,21 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// Returns `true` with this probability, if the history may use the features of version 3.
+    pub(crate) fn uses_version_3(&mut self, percent: u64) -> bool {
+        let is_allowed = match self.mix {
+            Mix::Exclusive => false,
+            Mix::Hostile => true,
+            _ => self.table.cluster_version() >= CLUSTER_VERSION_3,
+        };
+        is_allowed && self.choices.percent(percent)
+    }
+
     pub(crate) fn caller(&mut self) -> KeyId {
         KeyId(self.choices.sample(match self.mix {
             Mix::Exclusive => &[(3, 1..=5), (1, 4..=4), (1, 9..=9)],
             Mix::SharedLock | Mix::Semaphore => &[(8, 1..=1), (1, 3..=5)],
+            Mix::Pools => &[(12, 1..=1), (1, 3..=5), (1, 7..=9)],
             Mix::Floods => &[(2, 1..=1), (1, 2..=2), (2, 3..=3), (1, 6..=6)],
             _ => &[(8, 1..=2), (3, 3..=5), (3, 6..=9), (1, 10..=12)],
         }))
@@ -30,13 +42,17 @@ impl Step<'_> {
 
     /// Returns the caller of a forced change: mostly the operator, or else an API key.
     pub(crate) fn forcing_caller(&mut self) -> Option<KeyId> {
-        self.choices.maybe(30, 5..=9).map(KeyId)
+        let keys = [(2, 1..=1), (5, 5..=9), (1, 10..=11)];
+        self.choices
+            .percent(40)
+            .then(|| KeyId(self.choices.sample(&keys)))
     }
 
     pub(crate) fn key(&mut self) -> u64 {
         match self.mix {
             Mix::SharedLock => SHARED_LOCK,
             Mix::Semaphore => SEMAPHORE,
+            Mix::Pools => self.choices.within(0..=3),
             Mix::Exclusive | Mix::Floods => self.choices.within(0..=1),
             _ => self.choices.number(0..=2),
         }
@@ -46,6 +62,7 @@ impl Step<'_> {
         names::holder(self.choices.number(match self.mix {
             Mix::Exclusive => 0..=3,
             Mix::SharedLock | Mix::Semaphore | Mix::Floods => 0..=7,
+            Mix::Pools => 0..=15,
             _ => 0..=4,
         }))
     }

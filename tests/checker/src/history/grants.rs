@@ -38,7 +38,7 @@ pub struct Grant<'a> {
     pub asked: Moment,
     /// Time at which the client first read a reply with this grant.
     pub acked: Moment,
-    /// The latest deadline that a reply gave, regardless of later requests.
+    /// The latest deadline that a reply gave, regardless of later releases.
     pub deadline: Moment,
     /// End of the interval in which the client may rely on the grant; at most `acked` if it is
     /// empty.
@@ -123,14 +123,19 @@ pub(crate) fn rest_of_lease(reply: &Reply) -> Option<(u64, u64)> {
 pub fn grants<'a>(history: &'a History, clocks: ClockBound<'_>) -> Vec<Grant<'a>> {
     let mut requests: HashMap<(&str, &str), Requests> = HashMap::new();
     let mut grants: HashMap<(&str, &str, u64, bool), Grant<'_>> = HashMap::new();
-    for record in history.records.iter().filter(|record| !record.op.is_read()) {
+    let writes = || history.records.iter().filter(|record| !record.op.is_read());
+    for record in writes() {
+        for key in record.locks() {
+            requests.entry((key, &record.uuid)).or_default().add(record);
+        }
+    }
+    for record in writes() {
         let (uuid, options) = (record.uuid.as_str(), &record.details.options);
         for key in record.locks() {
-            requests.entry((key, uuid)).or_default().add(record);
             let Some((token, left_ms)) = rest_of_lease(&record.reply) else {
                 continue;
             };
-            let deadline = clocks.deadline(record.invoked, left_ms);
+            let deadline = requests[&(key, uuid)].deadline(record.invoked, left_ms, clocks);
             let is_shared = options.mode == LockMode::Shared;
             let grant = grants.entry((key, uuid, token, is_shared));
             let grant = grant.or_insert(Grant {

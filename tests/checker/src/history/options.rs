@@ -4,11 +4,19 @@ use evermind_lock::claim::LockMode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::NO_EXPIRY;
+
 /// The options of an acquire. The extends and releases of its uuid repeat them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
     /// All keys of a multi-key acquire, in byte order; empty for a single key.
     pub keys: Vec<String>,
+    /// The members of a pool, in byte order; empty for other requests.
+    #[serde(default)]
+    pub any_of: Vec<String>,
+    /// The field `hold`.
+    #[serde(default)]
+    pub is_hold: bool,
     /// The lock mode.
     pub mode: LockMode,
     /// The id of the session that replaces the lease.
@@ -19,14 +27,23 @@ pub struct Options {
     pub lock_delay_ms: u64,
     /// The field `after` of a release, in ms.
     pub after_ms: u64,
+    /// The `outcome` of a release: true for `success`.
+    #[serde(default)]
+    pub is_success: Option<bool>,
 }
 
 impl Options {
     /// Adds the options that `config` echoes to the JSON object of an acquire, and removes `lease`
-    /// for a session's lock.
+    /// for a session's lock or a lock without expiry.
     pub fn add_to(&self, fields: &mut Value) {
         if !self.keys.is_empty() {
             fields["keys"] = json!(self.keys);
+        }
+        if !self.any_of.is_empty() {
+            fields["anyOf"] = json!(self.any_of);
+        }
+        if self.is_hold {
+            fields["hold"] = json!(true);
         }
         match self.mode {
             LockMode::Exclusive => {}
@@ -41,7 +58,13 @@ impl Options {
         if self.lock_delay_ms > 0 {
             fields["lockDelay"] = json!(self.lock_delay_ms);
         }
-        if let (Some(_), Some(fields)) = (&self.session, fields.as_object_mut()) {
+        let has_no_expiry = fields["lease"] == NO_EXPIRY;
+        if has_no_expiry {
+            fields["noExpiry"] = json!(true);
+        }
+        if (has_no_expiry || self.session.is_some())
+            && let Some(fields) = fields.as_object_mut()
+        {
             fields.remove("lease");
         }
     }

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::history::Op;
 use crate::history::options::Options;
 use crate::history::sessions::SessionOp;
+use crate::history::{LONGEST_LEASE_MS, Op};
 
 /// Failures that `softFail` does not turn into a 200.
 const NEVER_SOFT: [u64; 6] = [401, 408, 413, 415, 429, 504];
@@ -65,7 +65,7 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
                 "waited",
             ],
         ),
-        Op::Extend { .. } => ("extended", &["fencingToken", "expiresIn"]),
+        Op::Extend { .. } | Op::SetLease { .. } => ("extended", &["fencingToken", "expiresIn"]),
         Op::Release => ("released", &[]),
         Op::Read => return expect(body, "key", &json!(sent.key)),
         Op::List => return check_list(body),
@@ -77,6 +77,9 @@ fn check_success(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
         if !body[*field].is_u64() {
             return Err(format!("{field} is {}, not a number", body[*field]));
         }
+    }
+    if body["noExpiry"] == true {
+        expect(body, "expiresIn", &json!(LONGEST_LEASE_MS))?;
     }
     if let Op::Acquire { .. } = sent.op {
         check_config(sent, &body["config"])?;
@@ -123,7 +126,7 @@ fn check_failure(sent: &Sent<'_>, body: &Value) -> Result<(), String> {
     let is_unknown = body["code"] == "outcome_unknown";
     let claim = match sent.op {
         Op::Acquire { .. } => "acquired",
-        Op::Extend { .. } => "extended",
+        Op::Extend { .. } | Op::SetLease { .. } => "extended",
         Op::Release => "released",
         Op::Read | Op::List | Op::Session(_) => return Ok(()),
     };
@@ -167,6 +170,10 @@ fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
         expected["owner"] = json!(owner);
     }
     sent.options.add_to(&mut expected);
+    // The log checker compares the member of a grant.
+    if sent.options.any_of.iter().any(|key| config["key"] == *key) {
+        expected["key"] = config["key"].clone();
+    }
     // A limit that an operator has set overrides the requested one.
     if expected["limit"].is_u64() && config["limit"].is_u64() {
         expected["limit"] = config["limit"].clone();

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::history::Op;
 use crate::history::numbering::{Numbering, numbered};
+use crate::history::options::Options;
 use crate::history::reply_format::Sent;
 use crate::history::sessions::SessionOp;
+use crate::history::{NO_EXPIRY, Op};
 
 /// The operations that a batch can hold: the value of `op`, and the path of the single request.
 pub const BATCHED: [(&str, &str); 4] = [
@@ -43,10 +44,11 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
             ("/lock/acquire", body)
         }
         Op::Extend { extend_by_ms } => ("/lock/extend", json!({"extendBy": extend_by_ms})),
-        Op::Release => match options.after_ms {
-            0 => ("/lock/release", json!({})),
-            after_ms => ("/lock/release", json!({"after": after_ms})),
-        },
+        Op::SetLease {
+            lease_ms: NO_EXPIRY,
+        } => ("/lock/extend", json!({"noExpiry": true})),
+        Op::SetLease { lease_ms } => ("/lock/extend", json!({"lease": lease_ms})),
+        Op::Release => ("/lock/release", release_fields(options)),
         Op::Session(SessionOp::Open { ttl_ms }) => {
             ("/v1/sessions", json!({"ttl": ttl_ms, "owner": "simulated"}))
         }
@@ -59,7 +61,7 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
     if !matches!(sent.op, Op::Session(_)) {
         if options.keys.first().is_some_and(|first| first == key) {
             body["keys"] = json!(options.keys);
-        } else {
+        } else if body["anyOf"].is_null() {
             body["key"] = json!(key);
         }
         if let Some(uuid) = uuid {
@@ -70,6 +72,18 @@ pub fn post(sent: &Sent<'_>) -> Option<(&'static str, Value)> {
         body["softFail"] = json!(true);
     }
     Some((path, body))
+}
+
+fn release_fields(options: &Options) -> Value {
+    let mut fields = match options.is_success {
+        None => json!({}),
+        Some(true) => json!({"outcome": "success"}),
+        Some(false) => json!({"outcome": "failure", "outcomeMessage": "exit code 1"}),
+    };
+    if options.after_ms > 0 {
+        fields["after"] = json!(options.after_ms);
+    }
+    fields
 }
 
 /// Returns a request as an element of a batch; `None` if a batch cannot hold it.

@@ -48,8 +48,8 @@ pub(super) enum Observation {
         token: u64,
         ends: Moment,
     },
-    /// The client held the lock. If `uncertain`, it may only have waited, or the request is a
-    /// retry.
+    /// The client held the lock. If `uncertain`, it may only have waited or held another member of
+    /// its pool, or the request is a retry.
     Released {
         uncertain: bool,
     },
@@ -116,7 +116,7 @@ pub(super) struct Observations<'a> {
     pub(super) operations: Vec<Observed<'a>>,
     pub(super) unknown: UnknownOutcomes,
     /// True if a refusal implies nothing about the holder: the lock may be reserved for a multi-key
-    /// waiter, or in a lock delay, or released with `after`.
+    /// waiter, or due to a pool, or in a lock delay, or released with `after`.
     has_closed_states: bool,
 }
 
@@ -155,7 +155,10 @@ impl<'a> Observations<'a> {
         }
         let closes = |record: &&Record| {
             let options = &record.details.options;
-            !options.keys.is_empty() || options.lock_delay_ms > 0 || options.after_ms > 0
+            !options.keys.is_empty()
+                || !options.any_of.is_empty()
+                || options.lock_delay_ms > 0
+                || options.after_ms > 0
         };
         let mut observations = Self {
             has_closed_states: records.iter().any(closes),
@@ -198,6 +201,11 @@ impl<'a> Observations<'a> {
             Op::Acquire { .. } if may_have_granted(&record.reply) => {
                 UnknownOutcomes::add(&mut self.unknown.acquires, uuid, record.invoked);
             }
+            // From then on the lease may be over, whatever other replies have promised.
+            Op::SetLease { lease_ms } if !matches!(record.reply, Reply::Refused { .. }) => {
+                let ends = clocks.deadline(record.invoked, lease_ms);
+                UnknownOutcomes::add(&mut self.unknown.releases, uuid, ends);
+            }
             Op::Release if record.reply == Reply::Unknown || is_deferred => {
                 UnknownOutcomes::add(&mut self.unknown.releases, uuid, record.invoked);
             }
@@ -218,16 +226,19 @@ impl<'a> Observations<'a> {
             (_, Reply::Refused { .. }) if self.has_closed_states => None,
             // A uuid whose only acquire was granted had no wait to give up.
             (_, Reply::Released) => Some(Observation::Released {
-                uncertain: is_retried || acquires.all > acquires.granted.min(1),
+                uncertain: is_retried
+                    || !record.details.options.any_of.is_empty()
+                    || acquires.all > acquires.granted.min(1),
             }),
             // A retry gets the reply of the first request.
-            (Op::Extend { .. } | Op::Release, Reply::Refused { code, .. }) if !is_retried => {
-                match code.as_str() {
-                    "lock_not_found" => Some(Observation::Free),
-                    "not_owner" => Some(Observation::HeldByOther),
-                    _ => None,
-                }
-            }
+            (
+                Op::Extend { .. } | Op::SetLease { .. } | Op::Release,
+                Reply::Refused { code, .. },
+            ) if !is_retried => match code.as_str() {
+                "lock_not_found" => Some(Observation::Free),
+                "not_owner" => Some(Observation::HeldByOther),
+                _ => None,
+            },
             // A second acquire may have joined its own earlier wait while the lock was free.
             (Op::Acquire { .. }, Reply::Refused { code, .. })
                 if code == "lock_held" && acquires.all == 1 =>

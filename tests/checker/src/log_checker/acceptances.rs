@@ -47,7 +47,13 @@ impl Accepted<'_> {
         self.term = Some(term);
         let expires_ms = self.expires_ms(model, names);
         self.left_ms = expires_ms.and_then(|ms| ms.checked_sub(self.at.cluster_ms));
-        let mut locks = (self.record.locks()).filter_map(|key| model.lock(&names.parse(key)?));
+        // Of a pool, only the granted member counts.
+        let holder = Holder::new(&self.record.uuid).ok();
+        let mut locks = self.record.locks().filter_map(|key| {
+            let lock = names.parse(key)?;
+            model.grant_of(&lock, holder.as_ref()?)?;
+            model.lock(&lock)
+        });
         self.has_waiter = locks.any(|lock| lock.waiting > 0);
     }
 
@@ -56,9 +62,9 @@ impl Accepted<'_> {
             let id = api_key.strip_prefix("key_")?.parse().ok()?;
             model.identity_of(KeyId(id)).ok()?;
         }
-        let resource = names.parse(&self.record.key)?;
         let holder = Holder::new(&self.record.uuid).ok()?;
-        Some(model.grant_of(&resource, &holder)?.expires_ms)
+        let mut locks = self.record.locks().filter_map(|key| names.parse(key));
+        locks.find_map(|lock| Some(model.grant_of(&lock, &holder)?.expires_ms))
     }
 
     /// The position of the release in the log, if the accepting leader committed it in its term. An
@@ -135,6 +141,7 @@ impl Accepted<'_> {
                 matches!(options.mode, LockMode::Permits { .. }),
             ),
             ("of several keys", !options.keys.is_empty()),
+            ("of a pool", !options.any_of.is_empty()),
             ("in a session", options.session.is_some()),
             ("with after", options.after_ms > 0),
             ("with a waiter", self.has_waiter),

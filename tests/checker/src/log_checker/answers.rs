@@ -124,7 +124,7 @@ impl Answers {
             let fits = |candidate: &&Candidate| {
                 expected_reply::reply(&candidate.outcome).is_some_and(|reply| {
                     expected_reply::is_same(&record.op, &record.reply, &reply)
-                        && has_its_uuid(record, &candidate.outcome)
+                        && is_its_grant(record, &candidate.outcome, replay)
                         && is_free(replay, candidate.operation, record)
                 })
             };
@@ -167,7 +167,9 @@ impl Answers {
             },
             Outcome::Refused(refusal),
         ) = (&record.reply, outcome)
-            && let Some(why) = self.messages.check(explanation, refusal)
+            && let Some(why) = self
+                .messages
+                .check(explanation, refusal, &record.details.options)
         {
             let what = format!("{why}, for {refusal:?}: {}", describe::record(record));
             broken(verdict, Check::SpecifiedResult, what);
@@ -189,12 +191,19 @@ fn accepted_as(record: &Record, replay: &Replay<'_>) -> Option<OpId> {
     fitting.max_by_key(|operation| rank(replay, *operation, record))
 }
 
-/// Returns `true` unless the outcome grants the lock to a different uuid than the reply reports.
-fn has_its_uuid(record: &Record, outcome: &Outcome) -> bool {
-    match outcome {
-        Outcome::Granted(granted) => *granted.holder.text() == *record.uuid,
-        _ => true,
+/// Returns `true` unless the outcome is a grant with another uuid or member than the reply reports.
+fn is_its_grant(record: &Record, outcome: &Outcome, replay: &Replay<'_>) -> bool {
+    if let Outcome::GrantedMember(_, member) = outcome
+        && replay
+            .names
+            .parse(&record.key)
+            .is_none_or(|lock| lock.key != *member)
+    {
+        return false;
     }
+    outcome
+        .granted()
+        .is_none_or(|granted| *granted.holder.text() == *record.uuid)
 }
 
 fn is_free(replay: &Replay<'_>, operation: OpId, record: &Record) -> bool {
@@ -243,8 +252,8 @@ fn is_present(number: usize, record: &Record, replay: &mut Replay<'_>) -> bool {
     });
     // If the server generates the uuid, a retry gets the grant of the first request's uuid.
     let is_held = identical.clone().any(|(_, logged)| {
-        let held = logged.resource.as_ref();
-        let held = held.and_then(|lock| replay.model.grant_of(lock, &logged.holder));
+        let held = replay.names.parse(&record.key);
+        let held = held.and_then(|lock| replay.model.grant_of(&lock, &logged.holder));
         held.is_some_and(|held| {
             held.token == token
                 && held.attempts == attempts
@@ -271,7 +280,10 @@ fn blame(record: &Record, candidate: &Candidate, replay: &Replay<'_>) -> Check {
         // The client holds the lock, and the reply denies it.
         (
             Reply::Refused { code, .. },
-            Outcome::Granted(_) | Outcome::Extended { .. } | Outcome::Released,
+            Outcome::Granted(_)
+            | Outcome::GrantedMember(..)
+            | Outcome::Extended { .. }
+            | Outcome::Released,
         ) if lost(code) => Check::FullLease,
         (Reply::Granted { .. }, Outcome::Queued | Outcome::Refused(Refusal::LockHeld { .. })) => {
             let logged = replay.operations.get(&candidate.operation);

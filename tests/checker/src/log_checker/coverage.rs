@@ -11,7 +11,7 @@ use self::names::{outcome_name, refusal_name, variant};
 use crate::history::clocks::ClockBound;
 use crate::history::grants::{Grant, grants};
 use crate::history::sessions::SessionOp;
-use crate::history::{History, Op, Record, Reply};
+use crate::history::{History, NO_EXPIRY, Op, Record, Reply};
 
 #[derive(Debug, Default)]
 pub(super) struct Coverage(BTreeMap<String, u64>);
@@ -107,7 +107,35 @@ fn features(record: &Record) -> impl Iterator<Item = &'static str> {
     let is_granted = matches!(reply, Reply::Granted { .. });
     let holder = record.details.holder.as_ref();
     let is_forced = matches!(record.op, Op::Session(SessionOp::ForceClose { .. }));
+    let is_member = is_granted && !options.any_of.is_empty();
+    let is_set = matches!(
+        (&record.op, reply),
+        (Op::SetLease { .. }, Reply::Extended { .. })
+    );
+    let is_endless = matches!(
+        record.op,
+        Op::Acquire {
+            lease_ms: NO_EXPIRY,
+            ..
+        }
+    );
     let features = [
+        ("member in a batch", is_member && record.details.is_batched),
+        (
+            "member in a session",
+            is_member && options.session.is_some(),
+        ),
+        (
+            "member with lockDelay",
+            is_member && options.lock_delay_ms > 0,
+        ),
+        ("hold", is_granted && options.is_hold),
+        ("lock without expiry", is_granted && is_endless),
+        ("lease set", is_set),
+        (
+            "outcome",
+            *reply == Reply::Released && options.is_success.is_some(),
+        ),
         ("multi-key grant", is_granted && !options.keys.is_empty()),
         ("session lock", is_granted && options.session.is_some()),
         ("maxHold", is_granted && options.max_hold_ms.is_some()),

@@ -87,6 +87,10 @@ fn compare(read: &Inspection, graph: &Graph) -> Result<Vec<&'static str>, String
             is_named && !read.scope.is_empty(),
         ),
         (
+            "deadlock with a pool",
+            found.waits.iter().any(|wait| wait.is_pool),
+        ),
+        (
             "deadlock with options",
             !found.waits.iter().all(|wait| is_plain(wait)),
         ),

@@ -5,7 +5,7 @@ pub(super) mod lock_history;
 mod snapshots;
 mod text;
 
-use evermind_lock::lock_event::LockEvent;
+use evermind_lock::lock_event::{LockChange, LockEvent};
 
 use self::text::{cursor, sent};
 use super::broken;
@@ -26,6 +26,14 @@ const fn behind(index: u64) -> Place {
     (index, u64::MAX)
 }
 
+/// Returns `false` for an event that only the history of a lock shows. Cursors do not count it.
+fn is_streamed(event: &LockEvent) -> bool {
+    !matches!(
+        event.change,
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_)
+    )
+}
+
 /// Every event of the log, with the position just after it.
 #[derive(Debug, Default)]
 pub(super) struct Events {
@@ -34,9 +42,11 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn add(&mut self, index: u64, events: Vec<LockEvent>) {
-        let numbered = (1..).zip(events);
-        let placed = numbered.map(|(count, event)| ((index, count), event));
-        self.all.extend(placed);
+        let mut count = 0;
+        for event in events {
+            count += u64::from(is_streamed(&event));
+            self.all.push(((index, count), event));
+        }
     }
 
     /// The events after a position that match a watcher's filter.
@@ -51,7 +61,8 @@ impl Events {
             let (identity, key) = (&event.resource.identity, &event.resource.key);
             let types = &watched.filter.types;
             let is_default = !matches!(text::kind(event), "extended" | "session_ended");
-            watched.filter.has(identity.as_str(), key.as_str())
+            is_streamed(event)
+                && watched.filter.has(identity.as_str(), key.as_str())
                 && (types.is_empty() && is_default
                     || types.iter().any(|kind| kind == text::kind(event)))
         });

@@ -18,7 +18,7 @@ struct Identical<'a> {
     lock: &'a str,
     uuid: &'a str,
     idempotency: Option<&'a str>,
-    /// Lease, retries and fifo of an acquire; the length of an extension; or a release.
+    /// Lease, retries and fifo of an acquire; the length of an extension; a release; or a new lease.
     op: (u8, u64, u32, bool),
 }
 
@@ -33,10 +33,11 @@ impl<'a> Identical<'a> {
             } => (0, lease_ms, retry_attempts, fifo),
             Op::Extend { extend_by_ms } => (1, extend_by_ms, 0, false),
             Op::Release => (2, 0, 0, false),
+            Op::SetLease { lease_ms } => (3, lease_ms, 0, false),
             Op::Read | Op::List | Op::Session(_) => return None,
         };
         Some(Self {
-            lock: &record.key,
+            lock: record.first_key(),
             uuid: logged_uuid(record),
             idempotency: record.idempotency.as_deref(),
             op,
@@ -53,6 +54,7 @@ impl<'a> Identical<'a> {
             } => (0, lease_ms, retry_attempts, fifo),
             LoggedOp::Extend { extend_by_ms } => (1, extend_by_ms, 0, false),
             LoggedOp::Release => (2, 0, 0, false),
+            LoggedOp::SetLease { lease_ms } => (3, lease_ms, 0, false),
         };
         Self {
             lock: &logged.lock,

@@ -2,14 +2,14 @@
 
 use evermind_lock::outcome::{HeldReason, Limit, MemberRefusal, Outcome, Refusal, RevokeReason};
 
-use crate::history::{Op, Reply};
+use crate::history::{LONGEST_LEASE_MS, Op, Reply};
 
 /// The reply to an outcome; `None` if no client gets one.
 pub(super) fn reply(outcome: &Outcome) -> Option<Reply> {
     Some(match outcome {
-        Outcome::Granted(granted) => Reply::Granted {
+        Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => Reply::Granted {
             token: granted.fencing_token,
-            expires_in_ms: granted.expires_in_ms,
+            expires_in_ms: LONGEST_LEASE_MS.min(granted.expires_in_ms),
             waited_ms: granted.waited_ms,
             attempts: granted.attempts,
         },
@@ -18,7 +18,7 @@ pub(super) fn reply(outcome: &Outcome) -> Option<Reply> {
             expires_in_ms,
         } => Reply::Extended {
             token: *fencing_token,
-            expires_in_ms: *expires_in_ms,
+            expires_in_ms: LONGEST_LEASE_MS.min(*expires_in_ms),
         },
         Outcome::Released => Reply::Released,
         Outcome::Refused(refusal) => refused(refusal),

@@ -108,7 +108,7 @@ fn difference(view: &LiveView, model: &Model) -> Option<String> {
         let lock = model.lock(&Resource { identity, key })?;
         Some(LockView {
             token: lock.token,
-            expires_in_ms: lock.expires_ms.saturating_sub(model.now_ms()),
+            expires_in_ms: lock.expires_in_ms(model.now_ms()),
             waiting: lock.waiting,
             fifo: lock.fifo,
         })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use evermind_lock::command::{
-    Action, Claim, Command, Idempotency, KeyId, KeySet, OpId, RequestName, SessionId,
+    Action, Claim, Command, Idempotency, KeyId, KeySet, LeaseChange, OpId, RequestName, SessionId,
 };
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 
@@ -22,6 +22,9 @@ pub(super) enum LoggedOp {
     },
     Extend {
         extend_by_ms: u64,
+    },
+    SetLease {
+        lease_ms: u64,
     },
     Release,
 }
@@ -51,6 +54,7 @@ impl LoggedOp {
                     && (least_ms..=most_ms).contains(&window_ms)
             }
             (Self::Extend { extend_by_ms }, Op::Extend { extend_by_ms: by }) => extend_by_ms == *by,
+            (Self::SetLease { lease_ms }, Op::SetLease { lease_ms: to }) => lease_ms == *to,
             (Self::Release, Op::Release) => true,
             _ => false,
         }
@@ -64,7 +68,7 @@ pub(super) struct Logged {
     pub(super) index: u64,
     pub(super) caller: KeyId,
     pub(super) op: LoggedOp,
-    /// The options of an acquire, or the `after` of a release.
+    /// The options of an acquire, or of a release.
     options: Options,
     /// As in [`Record::key`].
     pub(super) lock: String,
@@ -100,14 +104,16 @@ impl Logged {
         let mut options = Options::default();
         let (caller, key, holder, idempotency, op) = match &command.action {
             Action::Extend(e) => {
-                let op = LoggedOp::Extend {
-                    extend_by_ms: e.extend_by_ms,
+                let op = match e.change {
+                    LeaseChange::Add(extend_by_ms) => LoggedOp::Extend { extend_by_ms },
+                    LeaseChange::Set(lease_ms) => LoggedOp::SetLease { lease_ms },
                 };
                 (e.caller, e.keys.first(), &e.holder, &e.idempotency, op)
             }
             Action::Release(r) => {
                 let op = LoggedOp::Release;
                 options.after_ms = r.after_ms;
+                options.is_success = r.outcome.as_ref().map(|outcome| outcome.is_success);
                 (r.caller, r.keys.first(), &r.holder, &r.idempotency, op)
             }
             other => {
@@ -159,10 +165,13 @@ impl Logged {
     /// Returns `true` if `record` may be the request for this operation.
     pub(super) fn is_of(&self, record: &Record) -> bool {
         let options = &record.details.options;
+        // Below cluster version 3, the log has no outcomes.
+        let has_its_outcome = [None, options.is_success].contains(&self.options.is_success);
         self.op.is(&record.op)
+            && has_its_outcome
             && self.options.after_ms == options.after_ms
             && (!self.is_acquire() || self.options == *options)
-            && self.lock == record.key
+            && self.lock == record.first_key()
             && self.uuid == logged_uuid(record)
             && self.idempotency == record.idempotency
     }
@@ -254,13 +263,22 @@ impl<'a> Names<'a> {
 
     fn options(&self, caller: KeyId, claim: &Claim) -> Options {
         let keys = claim.keys.set().into_iter().flat_map(KeySet::iter);
+        let keys = keys.map(|key| self.lock_of(caller, key)).collect();
+        let (keys, any_of) = if claim.is_pool {
+            (Vec::new(), keys)
+        } else {
+            (keys, Vec::new())
+        };
         Options {
-            keys: keys.map(|key| self.lock_of(caller, key)).collect(),
+            keys,
+            any_of,
+            is_hold: claim.is_hold,
             mode: claim.mode,
             session: claim.lifetime.session().map(session_text),
             max_hold_ms: claim.max_hold_ms,
             lock_delay_ms: claim.lock_delay_ms,
             after_ms: 0,
+            is_success: None,
         }
     }
 

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use evermind_lock::outcome::{HeldReason, Limit, Refusal};
 
 use super::coverage::names::refusal_name;
-use crate::history::Explanation;
+use crate::history::options::Options;
+use crate::history::{Explanation, LONGEST_LEASE_MS};
 
 /// The longest `Retry-After` of a held lock, which may be released at any time.
 const RETRY_AFTER_S_MAX: u64 = 60;
@@ -22,16 +23,25 @@ pub(super) struct Messages {
 
 impl Messages {
     /// Describes how an explanation differs from its refusal, if it does.
-    pub(super) fn check(&mut self, explanation: &Explanation, refusal: &Refusal) -> Option<String> {
+    pub(super) fn check(
+        &mut self,
+        explanation: &Explanation,
+        refusal: &Refusal,
+        options: &Options,
+    ) -> Option<String> {
         let Explanation {
             message,
             retry_after_s,
             holder,
         } = explanation;
         let expected = match refusal {
-            Refusal::LockHeld { current, .. } => {
-                current.map(|c| (c.fencing_token, c.expires_in_ms, c.waiting))
-            }
+            Refusal::LockHeld { current, .. } => current.map(|c| {
+                (
+                    c.fencing_token,
+                    c.expires_in_ms.min(LONGEST_LEASE_MS),
+                    c.waiting,
+                )
+            }),
             _ => None,
         };
         if *holder != expected {
@@ -45,10 +55,15 @@ impl Messages {
                 "the message does not contain {number}: {message:?}"
             ));
         }
-        self.check_text(message, refusal)
+        self.check_text(message, refusal, options)
     }
 
-    fn check_text(&mut self, message: &str, refusal: &Refusal) -> Option<String> {
+    fn check_text(
+        &mut self,
+        message: &str,
+        refusal: &Refusal,
+        options: &Options,
+    ) -> Option<String> {
         let kind = match refusal {
             // These messages name the waiter, and its owner label if it has one.
             Refusal::MaxHold {
@@ -56,6 +71,18 @@ impl Messages {
             } => return None,
             Refusal::LockHeld { current: None, .. } if message.contains("is reserved") => {
                 return None;
+            }
+            // Pools and semaphores have messages of their own.
+            Refusal::LockHeld {
+                reason: HeldReason::NoWait | HeldReason::WindowPassed,
+                ..
+            } => {
+                let wanted = match options.mode.limit() {
+                    Some(_) => "semaphore",
+                    None if options.any_of.is_empty() => "lock",
+                    None => "pool",
+                };
+                format!("{} of a {wanted}", refusal_name(refusal))
             }
             // The message depends on whether there is a next period.
             Refusal::QuotaExceeded { next_period_ms, .. } => {

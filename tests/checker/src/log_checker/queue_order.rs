@@ -27,6 +27,14 @@ pub(super) fn check(history: &History, replay: &Replay<'_>, verdict: &mut Verdic
         let logged = operation.and_then(|operation| replay.operations.get(&operation));
         if let Some(waited) = logged.and_then(|logged| waited(logged, record, replay)) {
             queues.entry(&record.key).or_default().push(waited);
+            // A pool waits in the queue of each member, and leaves the others without a grant.
+            let members = record.details.options.any_of.iter();
+            for other in members.filter(|member| **member != record.key) {
+                queues.entry(other).or_default().push(Waited {
+                    granted: false,
+                    ..waited
+                });
+            }
         }
     }
     for mut queue in queues.into_values() {

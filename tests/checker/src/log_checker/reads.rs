@@ -115,7 +115,7 @@ fn has_its_age(record: &Record, model: &Model, replay: &Replay<'_>) -> bool {
 fn reply(record: &Record, model: &Model, replay: &Replay<'_>) -> Reply {
     let view = |lock: LockState| LockView {
         token: lock.token,
-        expires_in_ms: lock.expires_ms.saturating_sub(model.now_ms()),
+        expires_in_ms: lock.expires_in_ms(model.now_ms()),
         waiting: lock.waiting,
         fifo: lock.fifo,
     };

@@ -17,6 +17,7 @@ use super::{broken, expected_reply};
 use crate::check::Check;
 use crate::committed::{Committed, CommittedEntry};
 use crate::history::{History, Record};
+use crate::pools::PoolRules;
 use crate::spec::{Model, Overdue, Step};
 use crate::verdict::Verdict;
 
@@ -62,13 +63,17 @@ pub(super) struct Replay<'a> {
     /// The events that watchers must receive.
     pub(super) events: Events,
     pub(super) coverage: Coverage,
+    pools: PoolRules,
     pub(super) model: Model,
 }
 
 impl Replay<'_> {
     /// The operations that may belong to a record, by lock and uuid.
     pub(super) fn operations_of(&self, record: &Record) -> &[OpId] {
-        let uuid = (record.key.clone(), logged_uuid(record).to_owned());
+        let uuid = (
+            record.first_key().to_owned(),
+            logged_uuid(record).to_owned(),
+        );
         self.of_uuid.get(&uuid).map_or(&[], Vec::as_slice)
     }
 
@@ -124,6 +129,8 @@ impl Replay<'_> {
         let operation = command.as_ref().and_then(|command| command.operation);
         let action = command.as_ref().map(|command| command.action.clone());
         let mut step = self.model.apply(at, command);
+        self.pools
+            .check(at.log_index, &self.model, &step.lock_events, verdict);
         self.note_wait_starts(&mut step.lock_events);
         self.events
             .add(at.log_index, std::mem::take(&mut step.lock_events));
@@ -192,7 +199,7 @@ impl Replay<'_> {
                             due_ms: *due_ms,
                             overdue: self.ahead_since(*due_ms, &resource.identity, &outcome),
                             index,
-                            is_grant: matches!(outcome, Outcome::Granted(_)),
+                            is_grant: outcome.granted().is_some(),
                         });
                     }
                     candidates.push(Candidate {
@@ -284,10 +291,8 @@ impl Replay<'_> {
         } else if logged.ended_ms.is_none() {
             logged.ended_ms = Some(now_ms);
             logged.is_stale = *outcome == Outcome::Stale;
-            let is_effect = matches!(
-                outcome,
-                Outcome::Granted(_) | Outcome::Extended { .. } | Outcome::Released
-            );
+            let is_effect = outcome.granted().is_some()
+                || matches!(outcome, Outcome::Extended { .. } | Outcome::Released);
             if logged.op == LoggedOp::Release {
                 logged.release_reply = expected_reply::reply(outcome);
             }

@@ -1,15 +1,13 @@
 //! The records of locks, with their grants and waiters.
 
-use evermind_lock::claim::{Claim, LockMode};
-use evermind_lock::command::{KeyId, LicenceId, OpId, SessionId};
-use evermind_lock::key_set::KeySet;
+use evermind_lock::command::{KeyId, LicenceId, OpId};
 use evermind_lock::names::Holder;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::RequestName;
+use super::{OptionsRecord, RequestName};
 
 /// A resource that is held or waited for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct LockRecord {
     /// The grant; `None` while the lock is free.
     pub grant: Option<GrantRecord>,
@@ -18,7 +16,7 @@ pub struct LockRecord {
 }
 
 /// A lock that the layout of cluster version 1 cannot hold.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct FullLockRecord {
     /// The grants, or the lock delay.
     pub grants: GrantsRecord,
@@ -27,27 +25,33 @@ pub struct FullLockRecord {
 }
 
 /// The grants of one resource.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum GrantsRecord {
     /// The lock is free, or its multi-key grant is stored under another key.
     None,
     /// An exclusive grant without options.
     One(GrantRecord, Option<OriginRecord>),
     /// Grants with options.
-    Many {
-        /// The grants, ordered by fencing token.
-        holders: Vec<HeldRecord>,
-        /// Shared requests with a ticket below this value may join the current holders.
-        phase_below: u64,
-        /// The first fencing token granted since the resource was last free.
-        fence_from: u64,
-    },
+    Many(HoldersRecord),
     /// An active lock delay: its end in cluster time, and the token of the expired lease.
     Delayed(u64, u64),
+    /// Readers, and the lock delay of a downgraded grant that has expired among them.
+    ManyDelayed(HoldersRecord, (u64, u64)),
+}
+
+/// Grants with options.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct HoldersRecord {
+    /// The grants, ordered by fencing token.
+    pub holders: Vec<HeldRecord>,
+    /// Shared requests with a ticket below this value may join the current holders.
+    pub phase_below: u64,
+    /// The first fencing token granted since the resource was last free.
+    pub fence_from: u64,
 }
 
 /// A grant, with the options that its holder requested.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct HeldRecord {
     /// The holder, fencing token and expiry.
     pub grant: GrantRecord,
@@ -60,7 +64,7 @@ pub struct HeldRecord {
 }
 
 /// The API key that acquired a lock, and the time of the grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct OriginRecord {
     /// The API key of the newest connected request.
     pub api_key: KeyId,
@@ -69,7 +73,7 @@ pub struct OriginRecord {
 }
 
 /// A grant: a holder, its fencing token and its lease.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct GrantRecord {
     /// The uuid that holds the lock.
     pub holder: Holder,
@@ -84,12 +88,12 @@ pub struct GrantRecord {
     pub fifo: bool,
     /// Number of attempts charged for the acquire.
     pub attempts: u32,
-    /// The remaining lease in ms when it was granted or last extended.
-    pub length_ms: u64,
+    /// The remaining lease in ms when it was granted or last extended. Saturates.
+    pub length_ms: u32,
 }
 
 /// A waiter in a lock's queue.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct WaiterRecord {
     /// The waiter's uuid.
     pub holder: Holder,
@@ -125,7 +129,7 @@ pub struct WaiterRecord {
 }
 
 /// One HTTP request of a waiter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct WaitingRequest {
     /// The request's operation id.
     pub operation: OpId,
@@ -137,30 +141,4 @@ pub struct WaitingRequest {
     pub generation: u64,
     /// The name that identifies retries of the request.
     pub name: Option<RequestName>,
-}
-
-/// The stored options of a holder or a waiter.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OptionsRecord {
-    pub(crate) mode: LockMode,
-    pub(crate) max_hold_ms: Option<u64>,
-    pub(crate) lock_delay_ms: u64,
-    pub(crate) session: Option<SessionId>,
-    pub(crate) keys: Option<KeySet>,
-}
-
-impl OptionsRecord {
-    pub(crate) fn of(claim: &Claim) -> Self {
-        Self {
-            mode: claim.mode,
-            max_hold_ms: claim.max_hold_ms,
-            lock_delay_ms: claim.lock_delay_ms,
-            session: claim.lifetime.session(),
-            keys: claim.keys.set().cloned(),
-        }
-    }
-
-    pub(crate) fn key_count(&self) -> u32 {
-        self.keys.as_ref().map_or(1, KeySet::count)
-    }
 }

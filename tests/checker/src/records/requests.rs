@@ -3,10 +3,10 @@
 use evermind_lock::command::{ClientId, SessionId};
 use evermind_lock::names::{Holder, IdempotencyKey, Resource};
 use evermind_lock::outcome::{Decision, Refusal};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 /// The name that identifies retries of a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum RequestName {
     /// The `Idempotency-Key`.
     Key(IdempotencyKey),
@@ -17,7 +17,7 @@ pub enum RequestName {
 }
 
 /// The open operations of one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct NodeRecord {
     /// The node's incarnation, which increases with every start.
     pub incarnation: u64,
@@ -32,7 +32,7 @@ pub struct NodeRecord {
 }
 
 /// An operation with an `Idempotency-Key`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct IdempotencyRecord {
     /// The operation's fingerprint and state.
     pub request: KeptRequest,
@@ -43,7 +43,7 @@ pub struct IdempotencyRecord {
 }
 
 /// An operation that may be retried.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct KeptRequest {
     /// The digest of the request.
     pub fingerprint: [u8; 16],
@@ -52,7 +52,7 @@ pub struct KeptRequest {
 }
 
 /// The progress or outcome of an operation that may be retried.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum KeptState {
     /// The acquire is still waiting.
     Open {
@@ -72,7 +72,7 @@ pub enum KeptState {
 }
 
 /// A client that numbers its operations.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ClientRecord {
     /// The number that the cluster assigned to the client.
     pub number: u64,
@@ -89,7 +89,7 @@ pub struct ClientRecord {
 }
 
 /// The outcome that a retry reports.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum KeptAnswer {
     /// The lock was granted.
     Granted {

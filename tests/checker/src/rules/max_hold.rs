@@ -18,6 +18,9 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
             *shortest_ms = lease_ms.min(*shortest_ms);
         }
     }
+    // Setting a lease discards its earlier extensions.
+    let is_setting = |record: &&Record| matches!(record.op, Op::SetLease { .. });
+    let reset: HashSet<_> = records.iter().filter(is_setting).map(|r| &r.uuid).collect();
     let mut extended_ms: HashMap<u64, u64> = HashMap::new();
     let mut counted: HashSet<(u64, &str)> = HashSet::new();
     let mut violations = Vec::new();
@@ -33,6 +36,14 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
                 },
                 _,
             ) => (*token, *expires_in_ms),
+            (
+                _,
+                Reply::Extended {
+                    token,
+                    expires_in_ms,
+                },
+                _,
+            ) if reset.contains(&record.uuid) => (*token, *expires_in_ms),
             (Op::Extend { extend_by_ms }, Reply::Extended { token, .. }, _) => {
                 let sum_ms = extended_ms.entry(*token).or_default();
                 let name = record.idempotency.as_deref();

@@ -121,11 +121,11 @@ fn with_one_request(records: &[Record]) -> impl Iterator<Item = &Record> {
     let mut times: HashMap<(&str, &str), u32> = HashMap::new();
     for record in records {
         if matches!(record.op, Op::Acquire { .. }) {
-            *times.entry((&record.key, &record.uuid)).or_default() += 1;
+            *times.entry((record.first_key(), &record.uuid)).or_default() += 1;
         }
     }
     records.iter().filter(move |record| {
         matches!(record.op, Op::Acquire { fifo: true, .. })
-            && times.get(&(record.key.as_str(), record.uuid.as_str())) == Some(&1)
+            && times.get(&(record.first_key(), record.uuid.as_str())) == Some(&1)
     })
 }

@@ -86,8 +86,16 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
                 let is_right = says_ended(&record.reply);
                 ("keep-alive after a restore", is_right)
             }
-            Op::Extend { .. } if grants.iter().any(|g| is_in_backup(g, record, restore)) => {
+            Op::Extend { .. } | Op::SetLease { .. }
+                if grants.iter().any(|g| is_in_backup(g, record, restore)) =>
+            {
                 let is_right = matches!(record.reply, Reply::Extended { .. });
+                if !record.details.options.any_of.is_empty() {
+                    verdict.count_reached("client extend of a restored member");
+                }
+                if record.details.options.is_hold {
+                    verdict.count_reached("client extend of a restored hold");
+                }
                 ("extend of a restored lease", is_right)
             }
             _ => continue,

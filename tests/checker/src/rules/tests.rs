@@ -6,6 +6,7 @@ mod fenced_store;
 mod modes;
 mod mutual_exclusion;
 mod options;
+mod pools;
 mod queue_order;
 mod reads;
 mod real_time;

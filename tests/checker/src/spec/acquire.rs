@@ -2,16 +2,17 @@
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Acquire, Description, OpId, Resume};
-use evermind_lock::lock_event::LockChange;
+use evermind_lock::lock_event::{LockChange, LockUse};
 use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{Granted, HeldReason, Missing, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 
-use super::holders::within_bounds;
 use super::idempotency::Lookup;
 use super::licences::Caller;
-use super::limits::{LEASE_MS_MAX, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
-use super::multi_key::locks_of;
+use super::limits::{RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
+use super::long_locks::is_lasting;
+use super::multi_key::queues_of;
+use super::pools::yes;
 use super::{Model, no};
 use crate::records::{HeldRecord, KeptAnswer, KeptState, OptionsRecord, RequestName};
 
@@ -51,7 +52,7 @@ impl Model {
     pub(super) fn resume(&mut self, operation: OpId, resume: &Resume) -> Outcome {
         let window_ms = resume.acquire.window_ms.min(WINDOW_MS_MAX);
         let waited_ms = resume.waited_ms.min(window_ms);
-        let key_count = resume.acquire.claim.keys.count();
+        let key_count = OptionsRecord::of(&resume.acquire.claim).key_count();
         let paid = (resume.attempts).clamp(key_count, key_count * (1 + RETRY_ATTEMPTS_MAX));
         let paid = Some((waited_ms, paid));
         self.acquire(operation, &resume.acquire, paid)
@@ -63,7 +64,8 @@ impl Model {
         acquire: &Acquire,
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
-        let (caller, lookup) = match self.begin_acquire(acquire) {
+        let (options, lease_ms) = self.within_bounds(&acquire.claim);
+        let (caller, lookup) = match self.begin_acquire(acquire, is_lasting(lease_ms, &options)) {
             Ok(found) => found,
             Err(refusal) => return no(refusal),
         };
@@ -77,13 +79,13 @@ impl Model {
             name,
             credit: 0,
             terms: Some(Terms {
-                lease_ms: acquire.claim.lifetime.lease_ms().clamp(1, LEASE_MS_MAX),
+                lease_ms,
                 window_ms: acquire.window_ms.min(WINDOW_MS_MAX),
                 retry_attempts: acquire.retry_attempts.min(RETRY_ATTEMPTS_MAX),
                 fifo: acquire.fifo,
             }),
             resumed,
-            options: OptionsRecord::of(&acquire.claim),
+            options,
             description: acquire.claim.description.clone(),
         };
         let new = match lookup {
@@ -110,7 +112,7 @@ impl Model {
                 Outcome::Queued => {
                     self.keep(&new, KeptState::Open { resource, holder });
                 }
-                Outcome::Granted(granted) => {
+                Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => {
                     let answer = KeptAnswer::Granted {
                         holder,
                         token: granted.fencing_token,
@@ -128,12 +130,19 @@ impl Model {
     }
 
     /// Processes the due work that is in an acquire's way, authenticates it, and looks it up.
-    fn begin_acquire(&mut self, acquire: &Acquire) -> Result<(Caller, Lookup), Refusal> {
+    fn begin_acquire(
+        &mut self,
+        acquire: &Acquire,
+        needs_hold: bool,
+    ) -> Result<(Caller, Lookup), Refusal> {
         let keys = &acquire.claim.keys;
         for key in keys.as_slice() {
             self.process_due_for(acquire.caller, key, &acquire.holder);
         }
         let caller = self.authorize(acquire.caller, keys)?;
+        if needs_hold && !caller.may_hold {
+            return Err(Refusal::Forbidden(Missing::Hold));
+        }
         let resource = caller.lock(keys.first());
         if acquire.claim.mode != LockMode::Exclusive && keys.set().is_none() {
             self.clean_holders(&resource);
@@ -170,19 +179,25 @@ impl Model {
                 holder,
                 token,
                 attempts,
-            } => match self.left_ms(resource, token) {
-                Some(expires_in_ms) => {
-                    self.keep_on_disconnect(resource, &holder);
-                    Outcome::Granted(Granted {
-                        holder,
-                        fencing_token: token,
-                        expires_in_ms,
-                        waited_ms,
-                        attempts,
-                    })
+            } => {
+                let member = self.member_of(resource, &holder);
+                let lock = member.as_ref().unwrap_or(resource);
+                let Some(expires_in_ms) = self.left_ms(lock, token) else {
+                    return no(Refusal::GrantEnded { attempts });
+                };
+                self.keep_on_disconnect(lock, &holder);
+                let granted = Granted {
+                    holder,
+                    fencing_token: token,
+                    expires_in_ms,
+                    waited_ms,
+                    attempts,
+                };
+                match member {
+                    Some(member) => Outcome::GrantedMember(granted, member.key),
+                    None => Outcome::Granted(granted),
                 }
-                None => no(Refusal::GrantEnded { attempts }),
-            },
+            }
             KeptAnswer::Refused(refusal) => no(refusal),
             KeptAnswer::Extended { .. } | KeptAnswer::Released | KeptAnswer::SessionOpened(_) => {
                 Outcome::Stale
@@ -193,8 +208,8 @@ impl Model {
     /// The rest of a lease, if its client still holds the lock.
     pub(super) fn left_ms(&self, resource: &Resource, token: u64) -> Option<u64> {
         let held = self.holding(resource)?.held.get(&token)?;
-        let left_ms = self.last_ms(held).checked_sub(self.now_ms);
-        left_ms.filter(|_| !held.grant.holder.is_released())
+        let last_ms = self.last_ms(held);
+        (last_ms >= self.now_ms && !held.grant.holder.is_released()).then(|| self.until(last_ms))
     }
 
     /// More than one request was answered with the grant, so that no single disconnect may release
@@ -206,24 +221,23 @@ impl Model {
     }
 
     fn take(&mut self, resource: &Resource, attempt: &mut Attempt) -> Outcome {
-        let licence = attempt.caller.licence;
-        let Some(mut terms) = attempt.terms else {
+        let Some(terms) = attempt.terms else {
             return Outcome::Stale;
         };
-        let mut wanted = within_bounds(&attempt.options, terms.lease_ms);
+        let mut wanted = attempt.options.clone();
         wanted.mode = self.with_pinned_limit(resource, wanted.mode);
-        let key_count = wanted.key_count();
-        let locks = locks_of(resource, &wanted);
-        if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, wanted.keys.as_ref()) {
+        let locks = queues_of(resource, &wanted);
+        if let Err(refusal) = self.check_same_keys(&locks, &attempt.holder, &wanted) {
             return no(refusal);
         }
-        if let Some(held) = self.held_by(resource, &attempt.holder) {
-            if (held.terms.session, held.terms.max_hold_ms) != (wanted.session, wanted.max_hold_ms)
-            {
+        let own = self.own_lock(resource, &attempt.holder);
+        if let Some(held) = self.held_by(&own, &attempt.holder) {
+            let scope = |terms: &OptionsRecord| (terms.session, terms.max_hold_ms, terms.is_hold);
+            if scope(&held.terms) != scope(&wanted) {
                 return no(Refusal::UuidInUse);
             }
             let held = held.clone();
-            return self.hold_again(resource, attempt, &held, &wanted);
+            return self.hold_again(&own, attempt, &held, &wanted);
         }
         if let Some(ticket) = self.ticket_of(resource, &attempt.holder) {
             let waiter = self.waiter_at(resource, ticket);
@@ -235,6 +249,19 @@ impl Model {
             }
             return self.attach(resource, ticket, attempt);
         }
+        self.take_anew(&locks, attempt, terms, wanted)
+    }
+
+    /// The uuid neither holds nor waits for any of these locks.
+    fn take_anew(
+        &mut self,
+        locks: &[Resource],
+        attempt: &mut Attempt,
+        mut terms: Terms,
+        wanted: OptionsRecord,
+    ) -> Outcome {
+        let (resource, licence, key_count) =
+            (&locks[0], attempt.caller.licence, wanted.key_count());
         let mismatch = match wanted.mode {
             LockMode::Permits { permits, limit } if permits > limit => {
                 let attempts = attempt.resumed.map_or(0, |(_, paid)| paid);
@@ -242,12 +269,17 @@ impl Model {
             }
             mode => (locks.iter()).try_for_each(|lock| self.check_kind(lock, mode)),
         };
-        let is_free = (locks.iter())
-            .all(|lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock));
+        let is_free = |lock| self.fits(lock, wanted.mode) && !self.connected.contains_key(lock);
+        let free = match wanted.pool {
+            Some(_) => self.pick_member(locks, u64::MAX),
+            None => locks.iter().all(is_free).then(|| resource.clone()),
+        };
         // Expired claims that are not removed yet must not be the reason for a refusal.
         let is_certain = match mismatch {
             Err(_) => self.check_cleanup(),
-            Ok(()) if !is_free && terms.window_ms == 0 => self.check_blockers(&locks, wanted.mode),
+            Ok(()) if free.is_none() && terms.window_ms == 0 => {
+                self.check_blockers(locks, wanted.mode)
+            }
             Ok(()) => Ok(()),
         };
         let possible = is_certain
@@ -258,25 +290,28 @@ impl Model {
             return no(refusal);
         }
         let first_attempt = key_count.saturating_sub(attempt.credit);
-        if is_free {
-            if let Some(limit) = self.grant_limit(&locks, &wanted, &attempt.description) {
+        if let Some(free) = &free {
+            if let Some(limit) = self.grant_limit(free, &wanted, &attempt.description) {
                 return no(Refusal::LimitReached(limit));
             }
             self.charge(licence, first_attempt);
-            self.claim(&locks, &attempt.holder, &attempt.description);
+            self.claim(free, locks, &attempt.holder, &attempt.description);
             let waiter = self.waiter(attempt, terms, wanted);
-            let granted = self.grant(resource, &waiter, Some(attempt.operation));
-            return granted.map_or(Outcome::Stale, Outcome::Granted);
+            let granted = self.grant(free, &waiter, Some(attempt.operation));
+            return granted.unwrap_or(Outcome::Stale);
         }
         // The lock is held, or free but reserved for earlier waiters.
         if terms.window_ms == 0 {
-            return self.refuse_to_wait(&locks, attempt, terms);
+            for lock in locks {
+                self.tell_of(lock.clone(), LockChange::Used(LockUse::RefusedAtOnce), None);
+            }
+            return self.refuse_to_wait(locks, attempt, terms);
         }
-        if let Some(limit) = self.wait_limit(&locks, &wanted, &attempt.description) {
+        if let Some(limit) = self.wait_limit(locks, &wanted, &attempt.description) {
             return no(Refusal::LimitReached(limit));
         }
         self.charge(licence, first_attempt);
-        self.claim(&locks, &attempt.holder, &attempt.description);
+        self.claim(resource, locks, &attempt.holder, &attempt.description);
         let waiter = self.waiter(attempt, terms, wanted);
         self.join(resource, waiter);
         Outcome::Queued
@@ -295,7 +330,14 @@ impl Model {
         if present == LockMode::Shared && wanted == LockMode::Exclusive {
             return no(Refusal::WouldDeadlock);
         }
-        if held.terms != *asked && !shares_now {
+        // A reader may still have the lock delay from before its downgrade.
+        let is_same = held.terms == *asked || [present, wanted] == [LockMode::Shared; 2];
+        let is_allowed = if shares_now {
+            !grant.is_long()
+        } else {
+            is_same
+        };
+        if !is_allowed {
             return no(Refusal::UuidInUse);
         }
         let licence = attempt.caller.licence;
@@ -319,13 +361,14 @@ impl Model {
             );
             self.grant_next(resource, None);
         }
-        Outcome::Granted(Granted {
+        let granted = Granted {
             holder: grant.holder.clone(),
             fencing_token: grant.token,
-            expires_in_ms: self.last_ms(held) - self.now_ms,
+            expires_in_ms: self.until(self.last_ms(held)),
             waited_ms: attempt.waited_ms(),
             attempts: attempt.resumed.map_or(key_count, |(_, paid)| paid),
-        })
+        };
+        yes(granted, resource, &held.terms)
     }
 
     /// Refuses a request that does not wait. It is charged for all its retries.
@@ -336,7 +379,7 @@ impl Model {
         terms: Terms,
     ) -> Outcome {
         let licence = attempt.caller.licence;
-        let key_count = u32::try_from(locks.len()).expect("few");
+        let key_count = attempt.options.key_count();
         if let Err(refusal) = self.check_quota(licence, (key_count, attempt.credit)) {
             return no(refusal);
         }

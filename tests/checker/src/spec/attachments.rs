@@ -6,7 +6,7 @@ use evermind_lock::outcome::{HeldReason, Limit, Outcome, Refusal};
 
 use super::acquire::Attempt;
 use super::limits::{ATTACHMENTS_PER_WAITER_MAX, DETACHED_MS, IDEMPOTENCY_KEYS_PER_WAITER_MAX};
-use super::multi_key::locks_of;
+use super::multi_key::queues_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::WaitingRequest;
 
@@ -19,12 +19,14 @@ impl Model {
         attempt: &Attempt,
     ) -> Outcome {
         let now_ms = self.now_ms;
-        let is_free = self.is_open_for(resource, ticket);
+        let free = self.open_for(resource, ticket);
+        let is_free = free.is_some();
         let waiter = self.waiter_at(resource, ticket);
         let claim = waiter
             .map(|waiter| waiter.terms.clone())
             .unwrap_or_default();
-        let lease_limit = self.lease_limit(resource, claim.key_count());
+        let lease_limit =
+            waiter.and_then(|waiter| self.lease_limit(resource, waiter.queue_count()));
         let Some(waiter) = self.waiter_mut(resource, ticket) else {
             return Outcome::Stale;
         };
@@ -43,7 +45,7 @@ impl Model {
         if let Some(mut terms) = attempt.terms {
             terms.window_ms = terms.window_ms.saturating_sub(attempt.waited_ms());
             if terms.window_ms == 0 && !is_free {
-                return self.refuse_to_wait(&locks_of(resource, &claim), attempt, terms);
+                return self.refuse_to_wait(&queues_of(resource, &claim), attempt, terms);
             }
             // The newest request decides how long the uuid waits. One that resumes is older than those that
             // are attached, and changes nothing.
@@ -66,11 +68,11 @@ impl Model {
         }
         let request = self.waiting_request(attempt);
         self.attach_request(resource, ticket, request);
-        if is_free {
+        if let Some(free) = &free {
             // The lock was free while no client was connected: count it as free only from now.
-            self.free_since_ms.remove(resource);
-            if let Some(granted) = self.grant_next(resource, Some(attempt.operation)) {
-                return Outcome::Granted(granted);
+            self.free_since_ms.remove(free);
+            if let Some(granted) = self.grant_next(free, Some(attempt.operation)) {
+                return granted;
             }
         }
         Outcome::Queued
@@ -141,7 +143,7 @@ impl Model {
             self.requests.remove(&displaced.operation);
             let waiter = self.waiter_at(&resource, ticket);
             let attempts = waiter.map_or(1, |waiter| waiter.attempts(self.now_ms));
-            let locks = waiter.map_or_else(Vec::new, |waiter| locks_of(&resource, &waiter.terms));
+            let locks = waiter.map_or_else(Vec::new, |waiter| queues_of(&resource, &waiter.terms));
             let refusal = self.held(&locks, HeldReason::Detached, attempts);
             self.end_request(&displaced, &resource, &no(refusal));
         }
@@ -163,7 +165,11 @@ impl Model {
             self.requests.remove(&operation);
             return Outcome::Done;
         }
-        self.release_undelivered(&attachment.resource, operation);
+        let member = self.find_member(|_, held| matches!(held.grant.release_on_disconnect, Some((only, _)) if only == operation));
+        if let Some(member) = &member {
+            self.process_due_for_request(member, operation);
+        }
+        self.release_undelivered(member.as_ref().unwrap_or(&attachment.resource), operation);
         Outcome::Done
     }
 
@@ -182,8 +188,9 @@ impl Model {
         let Some(waiter) = self.waiter_at(resource, ticket) else {
             return Outcome::Done;
         };
-        let is_free = self.is_open_for(resource, ticket);
-        let key_count = waiter.terms.key_count();
+        let free = self.open_for(resource, ticket);
+        let is_free = free.is_some();
+        let key_count = waiter.queue_count();
         let no_room = is_free && self.lease_limit(resource, key_count).is_some();
         let mut detached = waiter.detached.iter();
         let request = detached.find(|request| request.operation == attachment.operation);
@@ -194,9 +201,9 @@ impl Model {
         if is_member && waiter.attached.len() < ATTACHMENTS_PER_WAITER_MAX && !no_room {
             request.generation = self.generation(request.operation);
             self.attach_request(resource, ticket, request);
-            if is_free {
-                self.free_since_ms.remove(resource);
-                self.grant_next(resource, None);
+            if let Some(free) = &free {
+                self.free_since_ms.remove(free);
+                self.grant_next(free, None);
             }
         }
         Outcome::Done

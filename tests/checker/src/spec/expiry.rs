@@ -101,7 +101,11 @@ impl Model {
         let to_grant = self.next_to_grant(resource);
         let now = Scheduled {
             lease: next_end.map(|(end_ms, token)| (ends, end_ms, token)),
-            to_grant: to_grant.filter(|ticket| self.waits_under(resource, *ticket) == *resource),
+            to_grant: to_grant.filter(|ticket| {
+                let waiter = self.waiter_at(resource, *ticket);
+                let keys = waiter.and_then(|waiter| waiter.terms.keys.as_ref());
+                keys.is_none_or(|keys| *keys.first() == resource.key)
+            }),
         };
         let before = if now == Scheduled::default() {
             self.scheduled.remove(resource)
@@ -116,14 +120,14 @@ impl Model {
             self.deadlines.remove(&deadline);
         }
         if let Some(ticket) = before.to_grant {
-            self.to_grant.remove(&ticket);
+            self.to_grant.remove(&(ticket, resource.clone()));
         }
         if let Some(deadline) = now.lease {
             self.deadlines
                 .insert(deadline, Subject::Lock(resource.clone()));
         }
         if let Some(ticket) = now.to_grant {
-            self.to_grant.insert(ticket, resource.clone());
+            self.to_grant.insert((ticket, resource.clone()));
         }
     }
 
@@ -150,7 +154,10 @@ impl Model {
                 _ => None,
             })
             .flat_map(|(lock, count)| std::iter::repeat_n(lock, count));
-        Overdue::new(locks.chain(self.to_grant.values()), self.revoked.len())
+        Overdue::new(
+            locks.chain(self.to_grant.iter().map(|(_, lock)| lock)),
+            self.revoked.len(),
+        )
     }
 
     /// The number of expiries behind a deadline that has passed. A lock has one deadline for all

@@ -1,6 +1,6 @@
 //! Extending a lease, and releasing a lock.
 
-use evermind_lock::command::{Extend, Idempotency, KeyId, Release};
+use evermind_lock::command::{Extend, Idempotency, KeyId, LeaseChange, Release};
 use evermind_lock::key_set::{KeySet, LockKeys};
 use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::{Holder, Resource};
@@ -8,7 +8,9 @@ use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
 use evermind_lock::record::OperationKind;
 
 use super::idempotency::{Lookup, NewRequest};
-use super::limits::LEASE_MS_MAX;
+use super::licences::Caller;
+use super::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX};
+use super::long_locks::length;
 use super::multi_key::locks_of;
 use super::{Model, no};
 use crate::records::{KeptAnswer, KeptState};
@@ -50,19 +52,30 @@ impl Model {
         Err(Refusal::NotOwner)
     }
 
-    /// Returns the lock and the slot for the outcome, or the outcome if it is already known.
+    /// Returns the caller, the lock and the slot for the outcome, or the outcome if it is already known.
     fn begin(
         &mut self,
         (caller, holder): (KeyId, &Holder),
         keys: &LockKeys,
         operation: OperationKind,
         idempotency: Option<&Idempotency>,
-    ) -> Result<(Resource, Option<NewRequest>), Outcome> {
+    ) -> Result<(Caller, Resource, Option<NewRequest>), Outcome> {
         self.process_due_for(caller, keys.first(), holder);
         let caller = self.authorize(caller, keys).map_err(no)?;
-        let resource = caller.lock(keys.first());
+        let mut resource = caller.lock(keys.first());
+        if operation == OperationKind::Release {
+            resource = self.own_lock(&resource, holder);
+            caller.check_key(&resource.key).map_err(no)?;
+        }
         let own = self.terms_of(&resource, holder);
-        let named = own.and_then(|terms| terms.keys.as_ref());
+        let holds = self.held_by(&resource, holder).is_some();
+        let named = own.and_then(|terms| {
+            if holds {
+                terms.keys.as_ref()
+            } else {
+                terms.named()
+            }
+        });
         caller.check_prefix(named).map_err(no)?;
         let lookup = self
             .look_up(&caller, operation, own.is_some(), idempotency)
@@ -72,20 +85,22 @@ impl Model {
             Lookup::New(new) => Some(new),
             Lookup::Known(state) => return Err(self.repeat(&resource, state)),
         };
-        Ok((resource, new))
+        Ok((caller, resource, new))
     }
 
     pub(super) fn extend(&mut self, extend: &Extend) -> Outcome {
         let keys = extend.keys.set();
         let (client, idempotency) = ((extend.caller, &extend.holder), extend.idempotency.as_ref());
         let begun = self.begin(client, &extend.keys, OperationKind::Extend, idempotency);
-        let (resource, new) = match begun {
+        let (caller, resource, new) = match begun {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
         };
         let extended = self
             .check_named(&resource, &extend.holder, keys)
-            .and_then(|()| self.extend_lease(&resource, &extend.holder, extend.extend_by_ms));
+            .and_then(|()| {
+                self.extend_lease(&resource, &extend.holder, extend.change, caller.may_hold)
+            });
         if let Some(new) = new {
             let answer = match &extended {
                 Ok((token, _)) => KeptAnswer::Extended { token: *token },
@@ -107,7 +122,8 @@ impl Model {
         &mut self,
         resource: &Resource,
         holder: &Holder,
-        by_ms: u64,
+        change: LeaseChange,
+        may_hold: bool,
     ) -> Result<(u64, u64), Refusal> {
         self.check_holder(resource, holder)?;
         let now_ms = self.now_ms;
@@ -116,29 +132,33 @@ impl Model {
         if held.terms.session.is_some() {
             return Err(Refusal::SessionLock);
         }
-        let (locks, mode) = (locks_of(resource, &held.terms), held.terms.mode);
-        let delay_ms = held.terms.lock_delay_ms;
-        let latest = self.latest_end(resource, held);
-        let grant = self.grant_mut(resource, holder);
-        let grant = grant.ok_or(Refusal::LockNotFound)?;
-        let left_ms = grant.expires_ms - now_ms;
-        if by_ms > LEASE_MS_MAX - left_ms.min(LEASE_MS_MAX) {
-            return Err(Refusal::ExtendPastLimit { left_ms });
-        }
-        if let Some((latest_ms, writer)) = latest.filter(|(ms, _)| grant.expires_ms + by_ms > *ms) {
+        let left_ms = self.changed_ms(held, change, may_hold)?;
+        let (before_ms, expires_ms) = (held.grant.expires_ms, now_ms.saturating_add(left_ms));
+        // A lease can always be shortened.
+        let latest = self
+            .latest_end(resource, held)
+            .filter(|_| expires_ms >= before_ms);
+        if let Some((latest_ms, writer)) = latest.filter(|(ms, _)| expires_ms > *ms) {
             return Err(Refusal::MaxHold {
-                left_ms,
-                extendable_ms: latest_ms.saturating_sub(grant.expires_ms),
+                left_ms: before_ms - now_ms,
+                extendable_ms: latest_ms.saturating_sub(before_ms),
                 writer,
             });
         }
-        grant.expires_ms += by_ms;
+        let terms = held.terms.clone();
+        let grant = self.grant_mut(resource, holder);
+        let grant = grant.ok_or(Refusal::LockNotFound)?;
+        grant.expires_ms = expires_ms;
         grant.release_on_disconnect = None;
-        let left_ms = grant.expires_ms - now_ms;
-        grant.length_ms = left_ms;
+        grant.length_ms = length(left_ms);
         let token = grant.token;
-        self.note_lease(left_ms + delay_ms);
-        self.tell(&locks, holder, mode, LockChange::Extended(token));
+        self.note_grant(left_ms, &terms);
+        self.tell(
+            &locks_of(resource, &terms),
+            holder,
+            terms.mode,
+            LockChange::Extended(token),
+        );
         self.schedule(&self.kept_under(resource));
         Ok((token, left_ms))
     }
@@ -160,13 +180,13 @@ impl Model {
             release.idempotency.as_ref(),
         );
         let begun = self.begin(client, &release.keys, OperationKind::Release, idempotency);
-        let (resource, new) = match begun {
+        let (_, resource, new) = match begun {
             Ok(begun) => begun,
             Err(outcome) => return outcome,
         };
         let released = self
             .check_named(&resource, &release.holder, keys)
-            .and_then(|()| self.release_lock(&resource, &release.holder, release.after_ms));
+            .and_then(|()| self.release_lock(&resource, release));
         if let Some(new) = new {
             let answer = match &released {
                 Ok(()) => KeptAnswer::Released,
@@ -177,23 +197,33 @@ impl Model {
         released.map_or_else(no, |()| Outcome::Released)
     }
 
-    fn release_lock(
-        &mut self,
-        resource: &Resource,
-        holder: &Holder,
-        after_ms: u64,
-    ) -> Result<(), Refusal> {
+    fn release_lock(&mut self, resource: &Resource, release: &Release) -> Result<(), Refusal> {
+        let holder = &release.holder;
         if let Some(ticket) = self.ticket_of(resource, holder) {
             self.end_wait(resource, ticket, HeldReason::ReleasedWhileWaiting);
             return Ok(());
         }
         self.check_holder(resource, holder)?;
-        let token = self.held_by(resource, holder).map(|held| held.grant.token);
-        let token = token.ok_or(Refusal::LockNotFound)?;
-        if after_ms == 0 {
+        let held = self.held_by(resource, holder).cloned();
+        let held = held.ok_or(Refusal::LockNotFound)?;
+        let (token, locks) = (held.grant.token, locks_of(resource, &held.terms));
+        let first_event = self.lock_events.len();
+        if release.after_ms == 0 {
             self.end_grant(resource, token, LockChange::Released);
         } else {
-            self.release_later(resource, holder, after_ms.min(LEASE_MS_MAX));
+            let held_ms = held.origin.map(|origin| self.now_ms - origin.granted_ms);
+            for event in self.tell(
+                &locks,
+                holder,
+                held.terms.mode,
+                LockChange::ReleaseDeferred(token),
+            ) {
+                event.held_ms = held_ms;
+            }
+            self.release_later(resource, holder, release.after_ms);
+        }
+        for event in &mut self.lock_events[first_event..][..locks.len()] {
+            event.outcome.clone_from(&release.outcome);
         }
         Ok(())
     }
@@ -206,8 +236,13 @@ impl Model {
         };
         let anonymous = Holder::released(grant.token);
         grant.holder = anonymous.clone();
-        grant.expires_ms = grant.expires_ms.min(now_ms + after_ms);
-        grant.length_ms = grant.expires_ms - now_ms;
+        let longest_ms = if grant.is_long() {
+            LONG_LEASE_MS_MAX
+        } else {
+            LEASE_MS_MAX
+        };
+        grant.expires_ms = grant.expires_ms.min(now_ms + after_ms.min(longest_ms));
+        grant.length_ms = length(grant.expires_ms - now_ms);
         grant.release_on_disconnect = None;
         if let Some(says) = self.descriptions.remove(&(first.clone(), holder.clone())) {
             self.descriptions.insert((first.clone(), anonymous), says);

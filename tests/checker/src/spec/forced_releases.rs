@@ -4,7 +4,7 @@ use evermind_lock::command::{Description, EvictWaiter, ForceRelease, KeyId};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::{Holder, Resource};
-use evermind_lock::outcome::{HeldReason, Outcome, Refusal};
+use evermind_lock::outcome::{HeldReason, Missing, Outcome, Refusal};
 use evermind_lock::record::{ClaimId, RecordKey};
 
 use super::licences::Caller;
@@ -13,6 +13,7 @@ use super::limits::{
     FORCED_RELEASE_MS, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
     FORCED_RELEASES_PER_LOCK_MAX,
 };
+use super::long_locks::is_lasting;
 use super::multi_key::locks_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
@@ -20,14 +21,20 @@ use crate::records::{ForcedReleaseRecord, HeldRecord, TableRecord};
 type Claim = (Resource, Holder);
 
 impl Model {
-    /// Stores the description of a new holder or waiter, until its grant or wait ends.
-    pub(super) fn claim(&mut self, locks: &[Resource], holder: &Holder, says: &Description) {
+    /// Stores the description of a new holder or waiter under `first`, until its grant or wait ends.
+    pub(super) fn claim(
+        &mut self,
+        first: &Resource,
+        locks: &[Resource],
+        holder: &Holder,
+        says: &Description,
+    ) {
         for lock in locks {
             self.forget_forced(&(lock.clone(), holder.clone()));
         }
         if !says.is_empty() {
             self.descriptions
-                .insert((locks[0].clone(), holder.clone()), says.clone());
+                .insert((first.clone(), holder.clone()), says.clone());
         }
     }
 
@@ -69,24 +76,37 @@ impl Model {
         is_known.then(|| Refusal::ForceReleased(forced.reason.clone()))
     }
 
-    /// Authenticates a request that needs the `force` permission. Returns its lock, and its caller
+    /// Authenticates a request that needs `permission`. Returns its lock, and its caller
     /// unless that is the operator.
     pub(super) fn allowed(
         &mut self,
         key: Option<KeyId>,
+        permission: Permission,
         resource: &Resource,
     ) -> Result<(Resource, Option<Caller>), Refusal> {
         let Some(key) = key else {
             return Ok((resource.clone(), None));
         };
         let lock = resource.key.as_str();
-        let caller = self.caller(key, Some((Permission::Force, Some(lock))))?;
+        let caller = self.caller(key, Some((permission, Some(lock))))?;
         self.record_use(key);
         Ok((caller.lock(&resource.key), Some(caller)))
     }
 
+    fn may_only_end_holds(&self, key: KeyId) -> bool {
+        self.cluster_version >= 3
+            && self.caller(key, None).is_ok_and(|caller| caller.may_hold)
+            && self.caller(key, Some((Permission::Force, None))).is_err()
+    }
+
     pub(super) fn force_release(&mut self, force: &ForceRelease) -> Outcome {
-        let (resource, caller) = match self.allowed(force.caller, &force.resource) {
+        let only_lasting = force.caller.is_some_and(|key| self.may_only_end_holds(key));
+        let permission = if only_lasting {
+            Permission::Hold
+        } else {
+            Permission::Force
+        };
+        let (resource, caller) = match self.allowed(force.caller, permission, &force.resource) {
             Ok(allowed) => allowed,
             Err(refusal) => return no(refusal),
         };
@@ -104,6 +124,9 @@ impl Model {
                 (Some((_, known)), _) => Outcome::ForceReleased(known.owner.clone()),
                 // The lock is in the lock delay that followed this lease.
                 (None, Some((other, _))) if other == token => {
+                    if only_lasting {
+                        return no(Refusal::Forbidden(Missing::Force));
+                    }
                     self.end_grant(&resource, token, LockChange::ForceReleased);
                     Outcome::ForceReleased(None)
                 }
@@ -111,6 +134,9 @@ impl Model {
                 (None, None) => no(Refusal::LockNotFound),
             };
         };
+        if only_lasting && !is_lasting(grant.length_ms.into(), &terms) {
+            return no(Refusal::Forbidden(Missing::Force));
+        }
         if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(terms.keys.as_ref())) {
             return no(refusal);
         }
@@ -173,17 +199,18 @@ impl Model {
     }
 
     pub(super) fn evict(&mut self, evict: &EvictWaiter) -> Outcome {
-        let (resource, caller) = match self.allowed(evict.caller, &evict.resource) {
-            Ok(allowed) => allowed,
-            Err(refusal) => return no(refusal),
-        };
+        let (resource, caller) =
+            match self.allowed(evict.caller, Permission::Force, &evict.resource) {
+                Ok(allowed) => allowed,
+                Err(refusal) => return no(refusal),
+            };
         if self.is_behind() && self.waiter_at(&resource, evict.ticket).is_some() {
             self.process_waiter(&resource, evict.ticket);
         }
         let Some(waiter) = self.waiter_at(&resource, evict.ticket) else {
             return no(Refusal::WaiterNotFound);
         };
-        let keys = waiter.terms.keys.as_ref();
+        let keys = waiter.terms.named();
         if let Some(Err(refusal)) = caller.map(|caller| caller.check_prefix(keys)) {
             return no(refusal);
         }

@@ -6,7 +6,9 @@ use evermind_lock::lock_event::LockChange;
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{CurrentGrant, Event, Granted, HeldReason, Outcome, Refusal};
 
-use super::multi_key::locks_of;
+use super::long_locks::length;
+use super::multi_key::{locks_of, queues_of};
+use super::pools::yes;
 use super::{Model, no};
 use crate::records::{GrantRecord, KeptAnswer, WaiterRecord, WaitingRequest};
 
@@ -17,7 +19,7 @@ impl Model {
         resource: &Resource,
         waiter: &WaiterRecord,
         answering: Option<OpId>,
-    ) -> Option<Granted> {
+    ) -> Option<Outcome> {
         self.tokens += 1;
         let (token, now_ms) = (self.tokens, self.now_ms);
         let locks = locks_of(resource, &waiter.terms);
@@ -40,7 +42,8 @@ impl Model {
             _ => None,
         };
         // A lease that belongs to a session lasts as long as the session.
-        let (mut expires_ms, mut left_ms) = (now_ms + waiter.lease_ms, waiter.lease_ms);
+        let (mut expires_ms, mut left_ms) =
+            (now_ms.saturating_add(waiter.lease_ms), waiter.lease_ms);
         if let Some(session) = waiter.terms.session {
             let max_ms = waiter.terms.max_hold_ms;
             expires_ms = max_ms.map_or(u64::MAX, |max_ms| now_ms + max_ms);
@@ -53,13 +56,13 @@ impl Model {
             release_on_disconnect: only,
             fifo: waiter.fifo,
             attempts,
-            length_ms: waiter.lease_ms,
+            length_ms: length(waiter.lease_ms),
         };
-        self.note_lease(left_ms + waiter.terms.lock_delay_ms);
+        self.note_grant(left_ms, &waiter.terms);
         self.hold(resource, grant, waiter);
         let ticket = (waiter.ticket > 0).then_some(waiter.ticket);
         let change = LockChange::Granted(token, ticket);
-        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
+        self.tell_request(&locks, waiter, change);
         let leases = self.leases_of.entry(resource.identity.clone());
         *leases.or_default() += locks.len();
         for lock in &locks {
@@ -78,18 +81,23 @@ impl Model {
                 waited_ms: now_ms - request.since_ms,
                 attempts,
             };
+            let granted = yes(granted, resource, &waiter.terms);
             if answering == Some(request.operation) {
                 answer = Some(granted);
             } else {
                 self.notify(Event::WaitEnded {
                     operation: request.operation,
                     resource: resource.clone(),
-                    outcome: Outcome::Granted(granted),
+                    outcome: granted,
                 });
             }
         }
         for request in &lost {
-            let outcome = no(self.held(&locks, HeldReason::Detached, attempts));
+            let outcome = no(self.held(
+                &queues_of(resource, &waiter.terms),
+                HeldReason::Detached,
+                attempts,
+            ));
             self.end_request(request, resource, &outcome);
         }
         // A request that gets no event now gets this outcome when it is retried.
@@ -109,7 +117,7 @@ impl Model {
         &mut self,
         resource: &Resource,
         answering: Option<OpId>,
-    ) -> Option<Granted> {
+    ) -> Option<Outcome> {
         let mut answer = None;
         while self.left > 0
             && let Some(ticket) = self.next_in_queue(resource)
@@ -128,8 +136,12 @@ impl Model {
             let first = self.waits_under(resource, ticket);
             let waiter = self.leave(&first, ticket)?;
             let left = self.left;
-            for _ in 0..waiter.key_count() {
+            for _ in 0..waiter.queue_count() {
                 self.spend();
+            }
+            if waiter.terms.pool.is_some() {
+                let member = self.pick_member(&queues_of(&first, &waiter.terms), ticket)?;
+                return answer.or(self.grant_member(&first, &member, &waiter, answering));
             }
             answer = answer.or(self.grant(&first, &waiter, answering));
             if self.readers_left > 0 && waiter.terms.mode == LockMode::Shared {
@@ -170,10 +182,15 @@ impl Model {
         if let Some(held) = holding.held.remove(&token) {
             locks = locks_of(resource, &held.terms);
             let expires_ms = held.grant.expires_ms;
-            let delayed_ms = expires_ms.saturating_add(held.terms.lock_delay_ms);
-            if is_expired && held.terms.lock_delay_ms > 0 && delayed_ms >= now_ms {
-                holding.closed = Some((delayed_ms, token));
-            } else if let Some(leases) = self.leases_of.get_mut(&resource.identity) {
+            if is_expired && held.terms.lock_delay_ms > 0 {
+                holding.delay = Some((expires_ms + held.terms.lock_delay_ms, token));
+            }
+            if holding.held.is_empty() {
+                holding.closed = holding.delay.take().filter(|(ms, _)| *ms >= now_ms);
+            }
+            if holding.closed.is_none()
+                && let Some(leases) = self.leases_of.get_mut(&resource.identity)
+            {
                 *leases -= locks.len();
             }
             // A lease that has run out ended at its last ms, however late it is processed.
@@ -188,7 +205,17 @@ impl Model {
         if holding.held.is_empty() && holding.closed.is_none() {
             self.holdings.remove(resource);
         }
+        self.pooled.remove(resource);
+        let mut members = 0;
         if let Some(held) = former {
+            if let Some(pool) = held
+                .terms
+                .pool
+                .as_ref()
+                .filter(|_| !held.grant.holder.is_released())
+            {
+                members = pool.count();
+            }
             for event in self.tell(&locks, &held.grant.holder, held.terms.mode, change) {
                 event.held_ms = held.origin.map(|origin| now_ms - origin.granted_ms);
             }
@@ -202,11 +229,17 @@ impl Model {
             self.taken.remove(lock);
             self.free_since_ms.insert(lock.clone(), free_ms);
         }
-        for lock in &locks {
+        self.hand_off(&locks);
+        self.left = self.left.saturating_sub(members);
+    }
+
+    /// Offers the locks of a grant that has ended to their waiters.
+    fn hand_off(&mut self, locks: &[Resource]) {
+        for lock in locks {
             self.schedule(lock);
         }
-        if locks.len() == 1 {
-            self.grant_next(resource, None);
+        if let [only] = locks {
+            self.grant_next(only, None);
         } else {
             // Each lock goes to its next waiter, in ticket order. A few per entry need no budget.
             let turns = locks.iter().map(|lock| (self.next_in_queue(lock), lock));
@@ -221,7 +254,7 @@ impl Model {
             }
             self.left = self.left.min(left);
         }
-        for lock in &locks {
+        for lock in locks {
             if !self.connected.contains_key(lock) {
                 self.free_since_ms.remove(lock);
             }
@@ -266,7 +299,7 @@ impl Model {
         let seen = first.or_else(|| self.named_in_refusals(resource));
         seen.map(|(fencing_token, ends_ms)| CurrentGrant {
             fencing_token,
-            expires_in_ms: ends_ms - self.now_ms,
+            expires_in_ms: self.until(ends_ms),
             waiting: self.waiting(resource),
         })
     }

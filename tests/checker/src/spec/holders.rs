@@ -9,13 +9,12 @@ use evermind_lock::outcome::Refusal;
 
 use super::Model;
 use super::limits::{
-    HOLDERS_PER_RESOURCE_MAX, HOLDERS_SEARCHED_MAX, LEASE_MS_MAX, LOCK_DELAY_MS_MAX,
-    MAX_HOLD_LEASES, MAX_HOLD_MS_MIN, PERMITS_MAX,
+    HOLDERS_PER_RESOURCE_MAX, HOLDERS_SEARCHED_MAX, LEASE_MS_MAX, MAX_HOLD_LEASES, MAX_HOLD_MS_MIN,
 };
 use super::multi_key::locks_of;
 use crate::records::{
-    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, LockRecord, OptionsRecord, OriginRecord,
-    TableRecord, WaiterRecord,
+    FullLockRecord, GrantRecord, GrantsRecord, HeldRecord, HoldersRecord, LockRecord,
+    OptionsRecord, OriginRecord, TableRecord, WaiterRecord,
 };
 
 /// The holders of one resource, by fencing token.
@@ -24,6 +23,8 @@ pub(super) struct Holding {
     pub(super) held: BTreeMap<u64, HeldRecord>,
     /// An active lock delay: its end, and the token of the expired lease.
     pub(super) closed: Option<(u64, u64)>,
+    /// A lock delay that becomes active when the remaining readers have left.
+    pub(super) delay: Option<(u64, u64)>,
     /// For shared holders: the ticket below which requests may join, and the first token.
     phase: (u64, u64),
 }
@@ -51,30 +52,6 @@ impl Holding {
         let own = leases.filter(|(end_ms, _)| *end_ms < u64::MAX);
         own.chain(self.closed)
     }
-}
-
-/// Clamps the requested options to their limits.
-pub(super) fn within_bounds(asked: &OptionsRecord, lease_ms: u64) -> OptionsRecord {
-    let mut terms = asked.clone();
-    if asked.keys.is_some() {
-        terms.mode = LockMode::Exclusive;
-    }
-    let shortest_ms = asked.session.map_or(lease_ms, |_| 1);
-    if let LockMode::Permits { permits, limit } = terms.mode {
-        let limit = limit.clamp(1, PERMITS_MAX);
-        terms.mode = LockMode::Permits {
-            permits: permits.clamp(1, limit),
-            limit,
-        };
-    }
-    terms.max_hold_ms = asked
-        .max_hold_ms
-        .map(|max_ms| max_ms.max(shortest_ms).min(LEASE_MS_MAX));
-    terms.lock_delay_ms = match terms.mode {
-        LockMode::Exclusive if asked.keys.is_none() => asked.lock_delay_ms.min(LOCK_DELAY_MS_MAX),
-        _ => 0,
-    };
-    terms
 }
 
 impl Model {
@@ -228,6 +205,9 @@ impl Model {
             grant,
         };
         holding.held.insert(token, held);
+        if waiter.terms.pool.is_some() {
+            self.pooled.insert(resource.clone());
+        }
         for other in locks_of(resource, &waiter.terms) {
             if other != *resource {
                 self.taken.insert(other, resource.clone());
@@ -243,14 +223,17 @@ impl Model {
         };
         for held in holding.held.values_mut() {
             if held.terms == OptionsRecord::default() {
-                held.lease_ms = held.grant.length_ms;
+                held.lease_ms = held.grant.length_ms.into();
             }
+            held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
             held.origin.get_or_insert(OriginRecord {
                 api_key,
                 granted_ms,
             });
             held.terms.mode = LockMode::Shared;
-            held.terms.lock_delay_ms = 0;
+            if self.cluster_version < 3 {
+                held.terms.lock_delay_ms = 0;
+            }
             holding.phase = (next_ticket, held.grant.token);
         }
         self.schedule(resource);
@@ -291,11 +274,17 @@ impl Model {
             (None, [only]) if only.terms == no_options => {
                 GrantsRecord::One(only.grant.clone(), only.origin)
             }
-            (None, _) => GrantsRecord::Many {
-                holders,
-                phase_below: holding.phase.0,
-                fence_from: holding.phase.1,
-            },
+            (None, _) => {
+                let all = HoldersRecord {
+                    holders,
+                    phase_below: holding.phase.0,
+                    fence_from: holding.phase.1,
+                };
+                match holding.delay {
+                    Some(delay) => GrantsRecord::ManyDelayed(all, delay),
+                    None => GrantsRecord::Many(all),
+                }
+            }
         };
         let waiters = self
             .queues

@@ -354,6 +354,7 @@ fn is_attempt(refusal: &Refusal) -> bool {
     !matches!(
         refusal,
         Refusal::Unauthorized
+            | Refusal::Forbidden(_)
             | Refusal::LicenceInactive
             | Refusal::QuotaExceeded { .. }
             | Refusal::LimitReached(_)

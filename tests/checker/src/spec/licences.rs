@@ -91,6 +91,7 @@ fn missing(permission: Permission) -> Missing {
         Permission::Acquire => Missing::Acquire,
         Permission::Read => Missing::Read,
         Permission::Force => Missing::Force,
+        Permission::Hold => Missing::Hold,
     }
 }
 
@@ -101,6 +102,7 @@ pub(super) struct Caller {
     pub(super) licence: LicenceId,
     pub(super) identity: IdentityId,
     pub(super) prefix: Option<Key>,
+    pub(super) may_hold: bool,
 }
 
 impl Caller {
@@ -114,9 +116,14 @@ impl Caller {
 
     /// Checks that every key of a multi-key request, grant or wait has the caller's prefix.
     pub(super) fn check_prefix(&self, keys: Option<&KeySet>) -> Result<(), Refusal> {
+        keys.into_iter()
+            .flat_map(KeySet::iter)
+            .try_for_each(|key| self.check_key(key))
+    }
+
+    pub(super) fn check_key(&self, key: &Key) -> Result<(), Refusal> {
         let prefix = self.prefix.as_ref().map_or("", Key::as_str);
-        let mut all = keys.into_iter().flat_map(KeySet::iter);
-        if all.any(|key| !key.as_str().starts_with(prefix)) {
+        if !key.as_str().starts_with(prefix) {
             return Err(Refusal::Forbidden(Missing::Prefix));
         }
         Ok(())
@@ -157,6 +164,10 @@ impl Model {
             licence: known.licence,
             identity: licence.identity.clone(),
             prefix: self.terms.get(&key).and_then(|terms| terms.prefix.clone()),
+            may_hold: match self.terms.get(&key) {
+                Some(terms) => terms.permissions.allow(Permission::Hold),
+                None => licence.key.is_none(),
+            },
         })
     }
 

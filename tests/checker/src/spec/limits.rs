@@ -5,6 +5,9 @@ mod pinned;
 pub(super) mod shares;
 
 pub(super) const LEASE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+pub(super) const LONG_LEASE_MS_MAX: u64 = 366 * LEASE_MS_MAX;
+/// The lease, the expiry and the remaining time of a lock that never expires.
+pub(super) const NO_EXPIRY: u64 = u64::MAX;
 pub(super) const WINDOW_MS_MAX: u64 = 10 * 60 * 1_000;
 pub(super) const RETRY_ATTEMPTS_MAX: u32 = 1_000;
 /// Grace period in which a waiter without a connected client keeps its position.
@@ -43,6 +46,8 @@ pub(super) const CLAIM_BYTES_MAX: usize = 2 << 30;
 pub(super) const LEASE_BYTES: usize = 384;
 pub(super) const GRANT_WITH_OPTIONS_BYTES: usize = 1_536;
 pub(super) const WAITER_BYTES: usize = 5_120;
+/// A grant from a pool also counts with this, and the key, for each member.
+pub(super) const POOL_MEMBER_BYTES: usize = 256;
 pub(super) const HOLDER_BYTES_MAX: usize = 128;
 /// Bytes of all descriptions. Each counts with its text, its key and the overhead.
 pub(super) const DESCRIPTION_BYTES_MAX: usize = 256 << 20;

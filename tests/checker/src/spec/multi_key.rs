@@ -11,9 +11,18 @@ use evermind_lock::outcome::Refusal;
 use super::Model;
 use crate::records::{OptionsRecord, WaiterRecord};
 
-/// Every lock of a claim, the given one first.
+/// Every lock of a grant that is stored under `first`.
 pub(super) fn locks_of(first: &Resource, terms: &OptionsRecord) -> Vec<Resource> {
-    let Some(keys) = &terms.keys else {
+    each(first, terms.keys.as_ref())
+}
+
+/// Every lock in whose queue a request waits.
+pub(super) fn queues_of(first: &Resource, terms: &OptionsRecord) -> Vec<Resource> {
+    each(first, terms.named())
+}
+
+fn each(first: &Resource, keys: Option<&KeySet>) -> Vec<Resource> {
+    let Some(keys) = keys else {
         return vec![first.clone()];
     };
     let lock = |key: &evermind_lock::names::Key| Resource {
@@ -24,8 +33,8 @@ pub(super) fn locks_of(first: &Resource, terms: &OptionsRecord) -> Vec<Resource>
 }
 
 impl WaiterRecord {
-    pub(super) fn key_count(&self) -> u32 {
-        self.terms.key_count()
+    pub(super) fn queue_count(&self) -> u32 {
+        self.terms.named().map_or(1, KeySet::count)
     }
 }
 
@@ -56,11 +65,17 @@ impl Model {
         })
     }
 
-    /// Returns `true` if a waiter would be granted its locks once a client is connected.
-    pub(super) fn is_open_for(&self, resource: &Resource, ticket: u64) -> bool {
-        let Some(waiter) = self.waiter_at(resource, ticket) else {
-            return false;
-        };
+    /// The lock, or the member, that a waiter would be granted once a client is connected.
+    pub(super) fn open_for(&self, resource: &Resource, ticket: u64) -> Option<Resource> {
+        let waiter = self.waiter_at(resource, ticket)?;
+        if waiter.terms.pool.is_some() {
+            return self.pick_member(&queues_of(resource, &waiter.terms), ticket);
+        }
+        self.is_open_for(resource, waiter).then(|| resource.clone())
+    }
+
+    fn is_open_for(&self, resource: &Resource, waiter: &WaiterRecord) -> bool {
+        let ticket = waiter.ticket;
         if waiter.terms.keys.is_some() {
             return self.all_free_for(&locks_of(resource, &waiter.terms), ticket);
         }
@@ -79,15 +94,19 @@ impl Model {
         &self,
         locks: &[Resource],
         holder: &Holder,
-        keys: Option<&KeySet>,
+        wanted: &OptionsRecord,
     ) -> Result<(), Refusal> {
-        if (locks.iter()).any(|lock| self.has_others(lock, holder, keys)) {
+        let mut own = locks
+            .iter()
+            .filter_map(|lock| self.terms_of(&self.own_lock(lock, holder), holder));
+        if own.any(|own| own.keys != wanted.keys || own.pool != wanted.pool) {
             return Err(Refusal::UuidInUse);
         }
         Ok(())
     }
 
-    /// Returns `true` if a uuid holds or waits for this lock with a different set of keys.
+    /// Returns `true` if a uuid holds or waits for this lock with a different set of keys, or
+    /// holds a member of a pool that contains it.
     pub(super) fn has_others(
         &self,
         lock: &Resource,
@@ -95,7 +114,7 @@ impl Model {
         keys: Option<&KeySet>,
     ) -> bool {
         let own = self.terms_of(lock, holder);
-        own.is_some_and(|own| own.keys.as_ref() != keys)
+        own.is_some_and(|own| own.named() != keys) || self.member_of(lock, holder).is_some()
     }
 
     /// The options with which a uuid holds or waits for a lock.

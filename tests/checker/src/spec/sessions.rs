@@ -189,8 +189,8 @@ impl Model {
     /// The last ms of a grant.
     pub(super) fn last_ms(&self, held: &HeldRecord) -> u64 {
         let session = held.terms.session;
-        let over_ms = session.map_or(u64::MAX, |id| self.over_since_ms(id));
-        held.grant.expires_ms.min(over_ms.saturating_sub(1))
+        let last_ms = session.map_or(u64::MAX, |id| self.over_since_ms(id).saturating_sub(1));
+        held.grant.expires_ms.min(last_ms)
     }
 
     /// An acquire in a session inherits the session's TTL and, by default, its description.

@@ -11,6 +11,7 @@ use evermind_lock::outcome::Refusal;
 use evermind_lock::record::RecordKey;
 
 use super::Model;
+use super::limits::LONG_LEASE_MS_MAX;
 use crate::records::{MetaRecord, NodeRecord, Records, TableRecord};
 
 /// A grant in the reference model.
@@ -37,6 +38,15 @@ pub struct LockState {
     pub waiting: u64,
     /// True if the holder requested FIFO order.
     pub fifo: bool,
+}
+
+impl LockState {
+    /// The `expiresIn` of a read at `now_ms`. A lease without expiry shows the longest lease.
+    pub fn expires_in_ms(&self, now_ms: u64) -> u64 {
+        self.expires_ms
+            .saturating_sub(now_ms)
+            .min(LONG_LEASE_MS_MAX)
+    }
 }
 
 impl Model {
@@ -108,6 +118,7 @@ impl Model {
                 .flat_map(|holding| holding.held.values())
             {
                 let left_ms = self.last_ms(held).checked_sub(self.now_ms);
+                let left_ms = left_ms.map(|ms| ms.min(LONG_LEASE_MS_MAX));
                 grants
                     .extend(left_ms.map(|left_ms| (resource.clone(), (held.grant.token, left_ms))));
             }

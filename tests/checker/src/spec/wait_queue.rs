@@ -8,7 +8,7 @@ use evermind_lock::outcome::{Event, HeldReason, Outcome, Refusal, RevokeReason};
 
 use super::acquire::{Attempt, Terms};
 use super::limits::{ANSWER_COST, DETACHED_MS};
-use super::multi_key::locks_of;
+use super::multi_key::queues_of;
 use super::{Ends, Model, Subject, no};
 use crate::records::{KeptAnswer, OptionsRecord, WaiterRecord, WaitingRequest};
 
@@ -30,7 +30,7 @@ impl WaiterRecord {
     /// `1 + min(retryAttempts, ceil(wait x retryAttempts / window))`. Retries that were made under earlier
     /// terms still count.
     pub(super) fn attempts(&self, now_ms: u64) -> u32 {
-        self.key_count() * (1 + self.polls(now_ms))
+        self.terms.key_count() * (1 + self.polls(now_ms))
     }
 
     pub(super) fn polls(&self, now_ms: u64) -> u32 {
@@ -45,7 +45,7 @@ impl WaiterRecord {
     }
 
     pub(super) fn attempts_after_window(&self) -> u32 {
-        self.key_count() * (1 + self.retry_attempts.max(self.polled))
+        self.terms.key_count() * (1 + self.retry_attempts.max(self.polled))
     }
 }
 
@@ -90,9 +90,9 @@ impl Model {
         self.tickets += 1;
         let ticket = self.tickets;
         waiter.ticket = ticket;
-        let locks = locks_of(resource, &waiter.terms);
+        let locks = queues_of(resource, &waiter.terms);
         let change = LockChange::Queued(ticket);
-        self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
+        self.tell_request(&locks, &waiter, change);
         *self
             .waiters_of
             .entry(resource.identity.clone())
@@ -123,7 +123,7 @@ impl Model {
 
     pub(super) fn leave(&mut self, resource: &Resource, ticket: u64) -> Option<WaiterRecord> {
         // Multi-key waiters for the same locks may now be grantable.
-        let locks = locks_of(resource, &self.waiter_at(resource, ticket)?.terms);
+        let locks = queues_of(resource, &self.waiter_at(resource, ticket)?.terms);
         self.set_connected(resource, ticket, false);
         let queue = self.queues.get_mut(resource)?;
         let waiter = queue.remove(&ticket)?;
@@ -182,7 +182,7 @@ impl Model {
 
     pub(super) fn set_connected(&mut self, resource: &Resource, ticket: u64, is_connected: bool) {
         let waiter = self.waiter_at(resource, ticket);
-        let locks = waiter.map_or_else(Vec::new, |waiter| locks_of(resource, &waiter.terms));
+        let locks = waiter.map_or_else(Vec::new, |waiter| queues_of(resource, &waiter.terms));
         for lock in &locks {
             let connected = self.connected.entry(lock.clone()).or_default();
             if is_connected {
@@ -246,7 +246,7 @@ impl Model {
             _ => (waiter.attempts(self.now_ms), self.now_ms),
         };
         self.charge_rest(&waiter, attempts);
-        let locks = locks_of(resource, &waiter.terms);
+        let locks = queues_of(resource, &waiter.terms);
         let refusal = self.held(&locks, reason, attempts);
         let outcome = no(refusal.clone());
         for request in waiter.requests() {
@@ -268,7 +268,7 @@ impl Model {
         let ended_ms = waiter.position_ends_ms.unwrap_or(self.now_ms);
         let attempts = waiter.attempts(ended_ms);
         self.charge_rest(&waiter, attempts);
-        let locks = locks_of(resource, &waiter.terms);
+        let locks = queues_of(resource, &waiter.terms);
         let outcome = no(self.held(&locks, HeldReason::Detached, attempts));
         for request in &waiter.detached {
             self.end_request(request, resource, &outcome);
@@ -318,7 +318,7 @@ impl Model {
     pub(super) fn charge_rest(&mut self, waiter: &WaiterRecord, attempts: u32) {
         self.charge(
             waiter.licence,
-            (attempts - waiter.key_count()).saturating_sub(waiter.credit),
+            (attempts - waiter.terms.key_count()).saturating_sub(waiter.credit),
         );
     }
 

@@ -3,7 +3,9 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use evermind_checker::history::Op;
-use evermind_lock::command::{Acquire, Action, Claim, Extend, Idempotency, KeyId, Release};
+use evermind_lock::command::{
+    Acquire, Action, Claim, Extend, Idempotency, KeyId, LeaseChange, Release,
+};
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 
 pub(crate) fn resource(key: &str) -> Resource {
@@ -34,11 +36,14 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             fifo,
             idempotency,
         }),
-        Op::Extend { extend_by_ms } => Action::Extend(Extend {
+        Op::Extend { extend_by_ms: ms } | Op::SetLease { lease_ms: ms } => Action::Extend(Extend {
             caller,
             keys: key.into(),
             holder,
-            extend_by_ms,
+            change: match op {
+                Op::SetLease { .. } => LeaseChange::Set(ms),
+                _ => LeaseChange::Add(ms),
+            },
             idempotency,
         }),
         Op::Release => Action::Release(Release {
@@ -46,6 +51,7 @@ pub(crate) fn action(key: &str, uuid: &str, op: &Op, idempotency: Option<Idempot
             keys: key.into(),
             holder,
             after_ms: 0,
+            outcome: None,
             idempotency,
         }),
         Op::Read | Op::List | Op::Session(_) => panic!("not an operation on a lock"),

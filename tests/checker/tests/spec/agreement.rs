@@ -1,11 +1,13 @@
 //! Compares the table with the reference model after every entry.
 
+use evermind_checker::Verdict;
+use evermind_checker::pools::PoolRules;
 use evermind_checker::records::difference;
 use evermind_checker::spec::{Model, Step};
 use evermind_checker::stored::TableState;
 use evermind_histories::Mix;
 use evermind_lock::command::Action;
-use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse};
 use evermind_lock::table::LockTable;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
@@ -18,6 +20,7 @@ pub(crate) fn compare(
     mut inspect: impl FnMut(&Action, &Step, &Model),
 ) -> TestCaseResult {
     let mut model = Model::new().with_budget(history.budget.expire, history.budget.command);
+    let (mut pools, mut verdict) = (PoolRules::default(), Verdict::default());
     let reload_every = 20 + history.storage.index(180) as u64;
     let table = history.play(|table, (at, command)| {
         let index = at.log_index;
@@ -25,11 +28,13 @@ pub(crate) fn compare(
         let decision = table.apply(at, command.clone(), &mut events);
         let step = model.apply(at, Some(command.clone()));
         inspect(&command.action, &step, &model);
+        pools.check(index, &model, &step.lock_events, &mut verdict);
         prop_assert_eq!(step.decision, Some(decision), "decision of {}", index);
         prop_assert_eq!(step.events, events, "events of {}", index);
         let lock_events = take_lock_events(table);
         prop_assert_eq!(step.lock_events, lock_events, "lock events of {}", index);
         prop_assert_eq!(model.now_ms(), table.now_ms());
+        prop_assert!(verdict.is_clean(), "{}", verdict);
         // An expired lease or wait has not been removed yet.
         let is_behind = table.next_deadline_ms() == Some(table.now_ms());
         prop_assert_eq!(model.is_behind(), is_behind, "backlog after {}", index);
@@ -46,9 +51,9 @@ pub(crate) fn compare(
 fn take_lock_events(table: &mut LockTable) -> Vec<LockEvent> {
     table
         .take_lock_events()
-        .filter(|event| !matches!(event.change, LockChange::Used(_)))
+        .filter(|event| !matches!(event.change, LockChange::Used(usage) if usage != LockUse::RefusedAtOnce))
         .map(|event| LockEvent {
-            asked: AcquireParams::default(),
+            asked: match event.change { LockChange::Queued(_) | LockChange::Granted(..) => AcquireParams { is_pool: event.asked.is_pool, is_hold: event.asked.is_hold, ..AcquireParams::default() }, _ => AcquireParams::default(), },
             ..event
         })
         .collect()
@@ -79,6 +84,11 @@ fn the_table_agrees_on_members() {
 fn the_table_agrees_in_a_crowd() {
     check(&histories(Mix::SharedLock), 65, agrees);
     check(&histories(Mix::Semaphore), 65, agrees);
+}
+
+#[test]
+fn the_table_agrees_on_pools() {
+    check(&histories(Mix::Pools), 100, agrees);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use evermind_checker::spec::{Model, Step};
 use evermind_histories::Mix;
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, LeaseChange};
 use evermind_lock::outcome::Event;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -55,6 +55,9 @@ impl Missing {
         let name = names(&text).next().unwrap();
         self.reach(&("Action", name));
         let kind = match action {
+            Action::Acquire(acquire) if acquire.claim.is_pool => "Pool",
+            Action::Acquire(acquire) if acquire.claim.is_hold => "Hold",
+            Action::Extend(extend) if matches!(extend.change, LeaseChange::Set(_)) => "SetLease",
             Action::Acquire(acquire) if acquire.claim.keys.count() > 1 => "Several",
             Action::Release(release) if release.after_ms > 0 => "ReleaseAfter",
             _ => name,
@@ -89,6 +92,20 @@ fn names(text: &str) -> impl Iterator<Item = &str> {
 
 /// The events, and the particular cases of outcomes, that the histories must reach.
 const WANTED: &[&str] = &[
+    "Pool GrantedMember",
+    "Pool Queued",
+    "Pool Refused LockHeld",
+    "Pool Refused UuidInUse",
+    "Pool Refused KindMismatch",
+    "Pool Refused Forbidden Prefix",
+    "Hold Granted",
+    "Hold Refused Forbidden Hold",
+    "SetLease Extended",
+    "SetLease Refused MaxHold",
+    "SetLease Refused Forbidden Hold",
+    "WaitEnded GrantedMember",
+    "Watched WaitEnded OtherMember",
+    "Watched ReleaseDeferred",
     "Several Granted",
     "Several Queued",
     "Several Refused UuidInUse",
@@ -155,6 +172,7 @@ fn the_histories_reach_every_action_and_outcome() {
         Mix::General,
         Mix::SharedLock,
         Mix::Semaphore,
+        Mix::Pools,
         Mix::Floods,
         Mix::Members,
     ];

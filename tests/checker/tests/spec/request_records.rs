@@ -3,7 +3,7 @@
 use evermind_checker::spec::Model;
 use evermind_lock::command::{
     Acquire, Action, Claim, ClientId, ClientOperation, Command, CreateLicence, Extend, Idempotency,
-    KeyHash, KeyId, LicenceId, OpId, Operation, Release, RequestName, Settled,
+    KeyHash, KeyId, LeaseChange, LicenceId, OpId, Operation, Release, RequestName, Settled,
 };
 use evermind_lock::licence::Period;
 use evermind_lock::names::{Holder, IdempotencyKey, IdentityId, Key, LicenceName};
@@ -108,6 +108,7 @@ fn release(holder: &str, name: RequestName) -> Action {
         keys: Key::new("job").unwrap().into(),
         holder: Holder::new(holder).unwrap(),
         after_ms: 0,
+        outcome: None,
         idempotency: Some(Idempotency {
             name,
             fingerprint: [0; 16],
@@ -120,7 +121,7 @@ fn extend(name: RequestName) -> Action {
         caller: KeyId(1),
         keys: Key::new("job").unwrap().into(),
         holder: Holder::new("ann").unwrap(),
-        extend_by_ms: 1,
+        change: LeaseChange::Add(1),
         idempotency: Some(Idempotency {
             name,
             fingerprint: [0; 16],

@@ -68,9 +68,17 @@ pub(crate) fn add_configured_key(step: &mut Step<'_>) -> Action {
 }
 
 pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
+    let hash = names::api_key(step.choices.number(9..=16));
+    if step.uses_version_3(40) {
+        return Action::IssueApiKey {
+            licence: licence(step),
+            hash,
+            terms: key_terms(step),
+        };
+    }
     Action::CreateApiKey {
         licence: names::licence_key(step.choices.number(3..=6)),
-        hash: names::api_key(step.choices.number(9..=16)),
+        hash,
         terms: step.choices.percent(50).then(|| key_terms(step)),
     }
 }
@@ -78,6 +86,7 @@ pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
 fn key_terms(step: &mut Step<'_>) -> KeyTerms {
     let prefix = step.choices.pick(&["key-", "key-0", "key-1", "key-2"]);
     let permissions = [Permission::Acquire, Permission::Read, Permission::Force].into_iter();
+    let permissions = permissions.chain(step.uses_version_3(70).then_some(Permission::Hold));
     KeyTerms {
         name: KeyName::new("limited")
             .ok()

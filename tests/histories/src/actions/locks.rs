@@ -1,18 +1,26 @@
 //! Acquires, extends and releases, and the actions that follow up on an acquire.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Claim, Description, Extend, KeyId, Lifetime, LockKeys, LockMode,
-    OpId, Release, Resume,
+    Acquire, Action, Attachment, Claim, Description, Extend, JobOutcome, KeyId, LeaseChange,
+    Lifetime, LockKeys, LockMode, OpId, Release, Resume,
 };
-use evermind_lock::limits::LEASE_MS_MAX;
-use evermind_lock::names::{Metadata, Owner};
+use evermind_lock::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
+use evermind_lock::names::{Metadata, OutcomeMessage, Owner};
 use evermind_lock::table::AttachmentState;
 
 use super::idempotency;
+use crate::choices::Distribution;
 use crate::mix::Mix;
 use crate::names::{self, SEMAPHORE, SHARED_LOCK};
 use crate::step::Step;
 use crate::tenants::resource_of;
+
+/// Leases around the bounds of a long lock.
+const LONG_LEASES: &Distribution = &[
+    (1, LEASE_MS_MAX + 1..=LEASE_MS_MAX + 3_000),
+    (1, LONG_LEASE_MS_MAX - 3_000..=LONG_LEASE_MS_MAX + 1_000),
+    (2, NO_EXPIRY..=NO_EXPIRY),
+];
 
 pub(crate) fn acquire(step: &mut Step<'_>) -> Action {
     Action::Acquire(new_acquire(step))
@@ -24,7 +32,7 @@ fn new_acquire(step: &mut Step<'_>) -> Acquire {
         caller: step.caller(),
         holder: step.holder(),
         window_ms: step.choices.sample(match step.mix {
-            Mix::SharedLock | Mix::Semaphore => &[(1, 0..=0), (5, 1_000..=20_000)],
+            Mix::SharedLock | Mix::Semaphore | Mix::Pools => &[(1, 0..=0), (5, 1_000..=20_000)],
             _ => &[(2, 0..=0), (5, 1..=3_000), (2, 3_000..=20_000)],
         }),
         retry_attempts: step.choices.sample_u32(&[(3, 0..=9), (1, 1_000..=1_000)]),
@@ -37,8 +45,8 @@ fn new_acquire(step: &mut Step<'_>) -> Acquire {
 
 fn claim(step: &mut Step<'_>) -> Claim {
     let key = step.key();
-    let lease_ms = step.choices.sample(match step.mix {
-        Mix::SharedLock | Mix::Semaphore => &[(1, 1..=4_000)],
+    let mut lease_ms = step.choices.sample(match step.mix {
+        Mix::SharedLock | Mix::Semaphore | Mix::Pools => &[(1, 1..=4_000)],
         Mix::Exclusive => &[(5, 1..=3_000), (1, LEASE_MS_MAX..=LEASE_MS_MAX)],
         _ => &[
             (2, 1..=4_000),
@@ -46,10 +54,16 @@ fn claim(step: &mut Step<'_>) -> Claim {
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),
         ],
     });
+    if step.uses_version_3(6) {
+        lease_ms = step.choices.sample(LONG_LEASES);
+    }
     if step.mix == Mix::Exclusive || step.choices.percent(10) {
         return Claim::exclusive(names::key(key), lease_ms);
     }
+    let is_pool = step.uses_version_3(if step.mix == Mix::Pools { 50 } else { 15 });
     let mode = match step.choices.distort(key) {
+        _ if is_pool && step.choices.percent(95) => LockMode::Exclusive,
+        SEMAPHORE if step.mix == Mix::Pools && step.choices.percent(80) => LockMode::Exclusive,
         SHARED_LOCK if step.choices.percent(70) => LockMode::Shared,
         SEMAPHORE if step.choices.percent(90) => LockMode::Permits {
             permits: step.choices.sample_u32(&[(1, 1..=2)]),
@@ -59,7 +73,13 @@ fn claim(step: &mut Step<'_>) -> Claim {
     };
     let owner = step.choices.maybe(50, 0..=99);
     Claim {
-        keys: keys(step, key),
+        keys: if is_pool {
+            members(step)
+        } else {
+            keys(step, key)
+        },
+        is_pool,
+        is_hold: step.uses_version_3(5),
         mode,
         lifetime: Lifetime::new(lease_ms, step.choices.percent(28).then(|| step.session())),
         max_hold_ms: step
@@ -82,6 +102,24 @@ fn keys(step: &mut Step<'_>, key: u64) -> LockKeys {
     }
     let sets: [&[u64]; 4] = [&[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]];
     names::keys(step.choices.pick(&sets).iter().copied())
+}
+
+fn members(step: &mut Step<'_>) -> LockKeys {
+    let pools: [&[u64]; 5] = [&[0, 1], &[0, 2], &[2, 3], &[0, 2, 3], &[0, 1, 2, 3]];
+    names::keys(step.choices.pick(&pools).iter().copied())
+}
+
+fn any_key(step: &mut Step<'_>, acquire: &Acquire) -> LockKeys {
+    step.choices.pick(acquire.claim.keys.as_slice()).into()
+}
+
+fn outcome(step: &mut Step<'_>) -> Option<JobOutcome> {
+    step.uses_version_3(40).then(|| JobOutcome {
+        is_success: step.choices.percent(50),
+        message: OutcomeMessage::new("exit code 1")
+            .ok()
+            .filter(|_| step.choices.percent(50)),
+    })
 }
 
 /// Returns one of the last `count` acquires. If there is none, invents one under a used id.
@@ -111,22 +149,31 @@ fn holding(step: &mut Step<'_>) -> Option<Acquire> {
 pub(crate) fn extend(step: &mut Step<'_>) -> Action {
     let (caller, keys, holder) = if step.choices.percent(60) {
         let acquire = holding(step).unwrap_or_else(|| recent(step, 4).1);
-        let first = acquire.claim.keys.first().clone().into();
-        let keys = step.choices.pick(&[first, acquire.claim.keys]);
+        let one = any_key(step, &acquire);
+        let keys = step.choices.pick(&[one, acquire.claim.keys]);
         (acquire.caller, keys, acquire.holder)
     } else {
         let key = step.key();
         (step.caller(), keys(step, key), step.holder())
     };
-    Action::Extend(Extend {
-        extend_by_ms: step.choices.sample(&[
+    let time_ms = if step.uses_version_3(15) {
+        step.choices.sample(LONG_LEASES)
+    } else {
+        step.choices.sample(&[
             (4, 1..=5_000),
             // Around the time for which readers can keep a writer waiting.
             (4, 55_000..=70_000),
             (1, 1..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX - 1_000..=LEASE_MS_MAX),
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),
-        ]),
+        ])
+    };
+    Action::Extend(Extend {
+        change: if step.uses_version_3(35) {
+            LeaseChange::Set(time_ms)
+        } else {
+            LeaseChange::Add(time_ms)
+        },
         idempotency: idempotency::any(step, (keys.first(), &holder)),
         caller,
         keys,
@@ -141,20 +188,22 @@ pub(crate) fn release(step: &mut Step<'_>) -> Action {
     Action::Release(Release {
         caller: step.caller(),
         keys: keys(step, key),
+        outcome: outcome(step),
         after_ms: step.choices.maybe(delayed_percent, 1..=2_000).unwrap_or(0),
         idempotency: idempotency::any(step, (key, &holder)),
         holder,
     })
 }
 
-/// Releases the first key of a recent acquire, perhaps with another API key.
+/// Releases any key of a recent acquire, perhaps with another API key.
 pub(crate) fn release_recent(step: &mut Step<'_>) -> Action {
     let (_, acquire) = recent(step, 6);
     let delays = [(1, 0..=0), (4, 1..=3_000), (1, u64::MAX..=u64::MAX)];
     Action::Release(Release {
         caller: step.choices.maybe(30, 6..=9).map_or(acquire.caller, KeyId),
-        keys: acquire.claim.keys.first().clone().into(),
+        keys: any_key(step, &acquire),
         holder: acquire.holder,
+        outcome: outcome(step),
         after_ms: step.choices.sample(&delays),
         idempotency: idempotency::any(step, ()),
     })

@@ -3,9 +3,10 @@
 use evermind_lock::claim::LockMode;
 
 use super::may_have_granted;
+use crate::history::clocks::ClockBound;
 use crate::history::{Moment, Op, Record, Reply};
 
-/// A release, or a shared acquire that downgrades an exclusive grant.
+/// A release, a shared acquire that downgrades an exclusive grant, or an extend that sets the lease.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ending {
     pub(super) sent: Moment,
@@ -41,6 +42,8 @@ pub(super) struct Requests {
     first: Option<Moment>,
     releases: Vec<Ending>,
     downgrades: Vec<Ending>,
+    /// Extends that set the remaining time to `after_ms`.
+    settings: Vec<Ending>,
 }
 
 impl Requests {
@@ -58,6 +61,10 @@ impl Requests {
                 }
             }
             Op::Release => self.releases.push(Ending::of(record)),
+            Op::SetLease { lease_ms } => self.settings.push(Ending {
+                after_ms: lease_ms,
+                ..Ending::of(record)
+            }),
             Op::Extend { .. } | Op::Read | Op::List | Op::Session(_) => {}
         }
     }
@@ -76,6 +83,16 @@ impl Requests {
         let asked = sure.into_iter().chain(self.unknown).min();
         // No recorded acquire explains the token: assume the earliest time.
         asked.or(self.first).unwrap_or_default()
+    }
+
+    /// The deadline that a reply with `left_ms` gives a request sent at `sent`. Each request that
+    /// may have set the lease afterwards can shorten it.
+    pub(super) fn deadline(&self, sent: Moment, left_ms: u64, clocks: ClockBound<'_>) -> Moment {
+        self.settings
+            .iter()
+            .filter(|set| !set.is_refused && set.may_follow(sent))
+            .map(|set| clocks.deadline(set.sent, set.after_ms))
+            .fold(clocks.deadline(sent, left_ms), Ord::min)
     }
 
     /// The releases that may have ended a grant requested at `asked`.

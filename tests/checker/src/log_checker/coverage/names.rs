@@ -24,11 +24,13 @@ pub fn coverage_names() -> Vec<&'static str> {
         names!("action", Action:
             Abandon Acquire AddApiKey AddMember AdmitName BeginAudit ChangeMember
             CloseSession CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById DetachNode
-            EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize JoinMember
+            EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize IssueApiKey
+            JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
             ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence; Bootstrap),
         names!("outcome", Outcome:
-            ApiKeyCreated Audited Done Extended ForceReleased Granted LicenceCreated LimitSet
+            ApiKeyCreated Audited Done Extended ForceReleased Granted
+            GrantedMember LicenceCreated LimitSet
             MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept
             Stale; Refused),
         names!("refused", Refusal:
@@ -37,7 +39,7 @@ pub fn coverage_names() -> Vec<&'static str> {
             LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
             Restoring SessionLock SessionNotFound TokenMismatch Unauthorized UuidInUse
             WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
-        names!("refused Forbidden", Missing: Acquire Force Prefix Read),
+        names!("refused Forbidden", Missing: Acquire Force Hold Prefix Read),
         names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive),
         names!("refused LimitReached", Limit:
             ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup

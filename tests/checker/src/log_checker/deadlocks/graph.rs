@@ -87,7 +87,16 @@ impl Graph {
                 }
             }
         };
-        wait.party.keys.iter().any(is_taken) || self.among(left).any(|w| is_behind(wait, w))
+        let is_closed = |key: &Key| {
+            let is_ahead = |other: &Wait| other.party.keys.contains(key) && is_behind(wait, other);
+            is_taken(key) || self.among(left).any(is_ahead)
+        };
+        let mut keys = wait.party.keys.iter();
+        if wait.party.is_pool {
+            keys.all(is_closed)
+        } else {
+            keys.any(is_closed)
+        }
     }
 
     /// Returns `true` if a wait cannot be granted before `other`, or before its session releases.

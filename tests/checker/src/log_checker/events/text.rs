@@ -30,7 +30,7 @@ pub(super) fn kind(event: &LockEvent) -> &'static str {
         LockChange::DelayEnded(_) => "delay_ended",
         LockChange::Downgraded(_) => "downgraded",
         LockChange::LimitChanged(_) => "limit_changed",
-        LockChange::Used(_) => "for statistics only",
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) => "not streamed",
     }
 }
 
@@ -57,12 +57,25 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
     if let Some(held_ms) = event.held_ms {
         value["heldMs"] = json!(held_ms);
     }
+    if let Some(outcome) = &event.outcome {
+        value["outcome"] = json!(if outcome.is_success {
+            "success"
+        } else {
+            "failure"
+        });
+        if let Some(message) = &outcome.message {
+            value["outcomeMessage"] = json!(message.as_str());
+        }
+    }
     if is_for_operator {
         value["identity"] = json!(event.resource.identity.as_str());
     }
     match event.change {
         LockChange::Granted(token, ticket) => {
             value["fencingToken"] = json!(token);
+            if event.asked.is_hold {
+                value["hold"] = json!(true);
+            }
             if let Some(ticket) = ticket {
                 value["ticket"] = json!(ticket);
             }
@@ -79,7 +92,7 @@ pub(super) fn sent(line: &Value, at: Place, event: &LockEvent, is_for_operator: 
             value["ticket"] = json!(ticket);
             value["reason"] = json!(reason(why));
         }
-        LockChange::Used(_) | LockChange::SessionEnded(_) => {}
+        LockChange::Used(_) | LockChange::ReleaseDeferred(_) | LockChange::SessionEnded(_) => {}
     }
     let Some((says, share)) = event.details.as_deref() else {
         return value;
@@ -114,6 +127,7 @@ pub(super) fn reason(why: WaitEnd) -> &'static str {
         WaitEnd::Refused(HeldReason::Evicted) => "evicted",
         WaitEnd::KeyRevoked(_) => "key_revoked",
         WaitEnd::SessionEnded => "session_ended",
+        WaitEnd::OtherMember => "other_member",
         WaitEnd::LimitLowered => "limit_lowered",
     }
 }

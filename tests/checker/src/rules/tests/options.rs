@@ -102,3 +102,24 @@ fn a_wait_that_was_settled_while_the_lock_was_held_is_not_granted() {
     assert_eq!(broken(&released_at(20)), [Check::SettledWait]);
     passes(&released_at(20).unanswered("b", (5, 6)).named("c/2"));
 }
+
+#[test]
+fn a_lease_is_shortened_from_the_moment_of_sending() {
+    let set = |reply| {
+        let script = Script::new().grant("a", (0, 1), 1, 100);
+        script.add(Op::SetLease { lease_ms: 21 }, "a", (10, 11), reply)
+    };
+    let until = |script: Script| believed(&script, ClockBound::EXACT)[0].1;
+    let done = || Reply::Extended {
+        token: 1,
+        expires_in_ms: 21,
+    };
+    assert_eq!(until(set(done())), ms(30));
+    assert_eq!(until(set(refused(409, "max_hold"))), ms(100));
+    assert_eq!(until(set(done()).extend("a", (20, 21), 1, 60)), ms(80));
+    // A request without a response may still follow the extend.
+    assert_eq!(
+        until(set(Reply::Unknown).extend("a", (20, 21), 1, 60)),
+        ms(30)
+    );
+}

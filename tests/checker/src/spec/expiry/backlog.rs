@@ -123,8 +123,8 @@ impl Model {
     /// the order of time. From cluster version 3, a tenant without such work uses its turn for its
     /// earliest other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
-        let grants = self.to_grant.values();
-        let grants = grants.map(|lock| (&lock.identity, 0, Work::Grant(lock.clone())));
+        let grants = self.to_grant.iter();
+        let grants = grants.map(|(_, lock)| (&lock.identity, 0, Work::Grant(lock.clone())));
         let mut sessions = self.session_queue();
         sessions.retain(|(.., work)| !matches!(work, Work::Lease(..) | Work::Session(_)));
         let queues = [

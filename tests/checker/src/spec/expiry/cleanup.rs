@@ -48,7 +48,7 @@ impl Model {
         while self.revoked.contains_key(&key) {
             let wait = self.first_wait_of(key);
             let waiter = wait.and_then(|(resource, ticket)| self.waiter_at(&resource, ticket));
-            if !self.may_clean(waiter.map_or(0, WaiterRecord::key_count)) {
+            if !self.may_clean(waiter.map_or(0, WaiterRecord::queue_count)) {
                 return;
             }
             self.process_revoked_key(key);
@@ -60,9 +60,10 @@ impl Model {
         if !self.is_behind() {
             return;
         }
-        let own = self.held_by(resource, holder);
+        let lock = self.own_lock(resource, holder);
+        let own = self.held_by(&lock, holder);
         if let Some(own) = own.filter(|own| self.last_ms(own) < self.now_ms) {
-            self.clean_grant(resource, own.grant.token);
+            self.clean_grant(&lock, own.grant.token);
         }
         // A lock that became free within the window is granted before the wait is ended.
         self.process_grant(resource);
@@ -102,7 +103,7 @@ impl Model {
         };
         let key_count = self
             .waiter_at(resource, ticket)
-            .map_or(1, WaiterRecord::key_count);
+            .map_or(1, WaiterRecord::queue_count);
         if key_count == 1 || self.is_overdue(resource, ticket) && self.may_clean(key_count) {
             self.process_waiter(resource, ticket);
         }

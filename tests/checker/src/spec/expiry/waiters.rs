@@ -90,7 +90,7 @@ impl Model {
     fn spend_for(&mut self, resource: &Resource, ticket: u64) {
         let key_count = self
             .waiter_at(resource, ticket)
-            .map_or(1, WaiterRecord::key_count);
+            .map_or(1, WaiterRecord::queue_count);
         for _ in 0..key_count {
             self.spend();
         }

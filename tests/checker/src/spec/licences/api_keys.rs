@@ -60,10 +60,24 @@ impl Model {
         hash: KeyHash,
         terms: Option<KeyTerms>,
     ) -> Outcome {
-        let licence = match self.active_with(licence) {
-            Ok(licence) => licence,
-            Err(refusal) => return no(refusal),
-        };
+        match self.active_with(licence) {
+            Ok(licence) => self.issue_key(licence, hash, terms),
+            Err(refusal) => no(refusal),
+        }
+    }
+
+    pub(in crate::spec) fn issue_key(
+        &mut self,
+        licence: LicenceId,
+        hash: KeyHash,
+        terms: Option<KeyTerms>,
+    ) -> Outcome {
+        if !self.licences.contains_key(&licence) {
+            return no(Refusal::LicenceNotFound);
+        }
+        if !self.is_active(licence) {
+            return no(Refusal::LicenceInactive);
+        }
         let used = (self.keys_of(licence).len(), self.keys.len());
         if !has_room(used, 1, API_KEYS_MAX) && !self.hashes.contains_key(&hash) {
             return no(Refusal::LimitReached(Limit::ApiKeys));

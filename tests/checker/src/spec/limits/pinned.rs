@@ -2,6 +2,7 @@
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::SetLimit;
+use evermind_lock::key_terms::Permission;
 use evermind_lock::lock_event::{LockChange, WaitEnd};
 use evermind_lock::names::Resource;
 use evermind_lock::outcome::{Limit, Outcome, Refusal};
@@ -67,7 +68,7 @@ impl Model {
     }
 
     pub(in crate::spec) fn set_limit(&mut self, set: &SetLimit) -> Outcome {
-        let resource = match self.allowed(set.caller, &set.resource) {
+        let resource = match self.allowed(set.caller, Permission::Force, &set.resource) {
             Ok((resource, _)) => resource,
             Err(refusal) => return no(refusal),
         };

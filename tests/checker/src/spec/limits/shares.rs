@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::Description;
+use evermind_lock::command::{Description, KeySet};
 use evermind_lock::names::{Holder, IdentityId, Resource};
 use evermind_lock::outcome::Limit;
 
 use super::{
     CLAIM_BYTES_MAX, DESCRIPTION_BYTES_MAX, DESCRIPTION_BYTES_PER_IDENTITY_MAX,
     DESCRIPTION_OVERHEAD_BYTES, GRANT_WITH_OPTIONS_BYTES, HOLDER_BYTES_MAX, LEASE_BYTES, LOCKS_MAX,
-    LOCKS_PER_IDENTITY_MAX, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
+    LOCKS_PER_IDENTITY_MAX, POOL_MEMBER_BYTES, WAITER_BYTES, WAITERS_MAX, WAITERS_PER_IDENTITY_MAX,
     WAITERS_PER_RESOURCE_MAX,
 };
 use crate::records::OptionsRecord;
 use crate::spec::Model;
+use crate::spec::multi_key::queues_of;
 
 /// No key of a claim, and no description, counts with more bytes. A pool that would be at most half
 /// full at this size has room for everybody, so it need not be scanned.
@@ -85,7 +86,7 @@ impl Model {
     /// The limit that granting a new claim at once would exceed.
     pub(in crate::spec) fn grant_limit(
         &self,
-        locks: &[Resource],
+        first: &Resource,
         wanted: &OptionsRecord,
         says: &Description,
     ) -> Option<Limit> {
@@ -94,9 +95,10 @@ impl Model {
         } else {
             GRANT_WITH_OPTIONS_BYTES
         };
-        (self.lease_limit(&locks[0], wanted.key_count()))
-            .or_else(|| self.byte_limit(locks, bytes))
-            .or_else(|| self.description_limit(&locks[0], says))
+        let locks = queues_of(first, wanted);
+        self.lease_limit(first, wanted.named().map_or(1, KeySet::count))
+            .or_else(|| self.byte_limit(&locks, bytes))
+            .or_else(|| self.description_limit(first, says))
     }
 
     pub(in crate::spec) fn downgrade_limit(&self, resource: &Resource) -> Option<Limit> {
@@ -111,7 +113,8 @@ impl Model {
         says: &Description,
     ) -> Option<Limit> {
         if (wanted.mode != LockMode::Exclusive || locks.len() > 1)
-            && let Some(limit) = self.lease_limit(&locks[0], wanted.key_count())
+            && let Some(limit) =
+                self.lease_limit(&locks[0], wanted.named().map_or(1, KeySet::count))
         {
             return Some(limit);
         }
@@ -135,7 +138,8 @@ impl Model {
             .values()
             .chain(self.waiters_of.values())
             .sum();
-        if (claims + locks.len()) * ITEM_BYTES_MAX <= CLAIM_BYTES_MAX / 2 {
+        // The members of a pool add less than three items to its grant.
+        if (claims + 3 * self.pooled.len() + locks.len()) * ITEM_BYTES_MAX <= CLAIM_BYTES_MAX / 2 {
             return None;
         }
         let new = locks
@@ -159,7 +163,9 @@ impl Model {
             if held.terms == OptionsRecord::default() {
                 LEASE_BYTES + allocated(holder_bytes(&held.grant.holder))
             } else {
-                GRANT_WITH_OPTIONS_BYTES
+                let members = held.terms.pool.iter().flat_map(KeySet::iter);
+                let members = members.map(|key| POOL_MEMBER_BYTES + allocated(key.as_str().len()));
+                GRANT_WITH_OPTIONS_BYTES + members.sum::<usize>()
             }
         });
         let delay = holding
@@ -172,7 +178,11 @@ impl Model {
         all.map(|bytes| bytes + key_bytes).sum()
     }
 
-    fn description_limit(&self, first: &Resource, says: &Description) -> Option<Limit> {
+    pub(in crate::spec) fn description_limit(
+        &self,
+        first: &Resource,
+        says: &Description,
+    ) -> Option<Limit> {
         let most = (self.descriptions.len() + 1) * ITEM_BYTES_MAX;
         if says.is_empty() || most <= DESCRIPTION_BYTES_PER_IDENTITY_MAX {
             return None;

@@ -5,7 +5,7 @@ use evermind_lock::names::{Holder, Key, Resource};
 
 use crate::records::{OptionsRecord, WaiterRecord};
 use crate::spec::Model;
-use crate::spec::multi_key::locks_of;
+use crate::spec::multi_key::{locks_of, queues_of};
 
 /// A grant or a wait.
 #[derive(Debug, Clone)]
@@ -13,6 +13,8 @@ pub(crate) struct Party {
     /// The fencing token of a grant, or the ticket of a wait.
     pub(crate) number: u64,
     pub(crate) keys: Vec<Key>,
+    /// True for a wait that needs only one of its keys.
+    pub(crate) is_pool: bool,
     pub(crate) mode: LockMode,
     /// The number in the public name of its session.
     pub(crate) session: Option<u64>,
@@ -68,6 +70,11 @@ impl Model {
         Wait {
             party: Party {
                 number: ticket,
+                keys: queues_of(lock, &waiter.terms)
+                    .into_iter()
+                    .map(|lock| lock.key)
+                    .collect(),
+                is_pool: waiter.terms.pool.is_some(),
                 age_ms: Some(self.now_ms - waiter.joined_ms),
                 is_live: is_open && !waiter.attached.is_empty() && waiter.ends_ms() >= self.now_ms,
                 ..self.party(lock, &waiter.holder, &waiter.terms)
@@ -84,7 +91,8 @@ impl Model {
         let mut others = connected.filter_map(|other| self.waiter_at(lock, *other));
         self.holding(lock).is_some_and(|held| held.admits(ticket))
             && self.fits(lock, LockMode::Shared)
-            && !others.any(|other| other.fifo || other.ticket < ticket && other.key_count() > 1)
+            && !others
+                .any(|other| other.fifo || other.ticket < ticket && other.terms.key_count() > 1)
     }
 
     /// The fields that grants and waits have in common.
@@ -94,6 +102,7 @@ impl Model {
         let session = terms.session.and_then(|id| self.sessions.get(&id));
         Party {
             number: 0,
+            is_pool: false,
             keys: (locks_of(lock, terms).into_iter().map(|lock| lock.key)).collect(),
             mode: terms.mode,
             session: session.map(|session| session.number),

@@ -7,7 +7,7 @@ use evermind_lock::names::{Holder, Resource};
 
 use crate::records::{SessionRecord, WaiterRecord};
 use crate::spec::Model;
-use crate::spec::multi_key::locks_of;
+use crate::spec::multi_key::queues_of;
 
 impl Model {
     /// Emits an event about a holder or a waiter, for each lock of its claim.
@@ -18,14 +18,37 @@ impl Model {
         mode: LockMode,
         change: LockChange,
     ) -> &mut [LockEvent] {
-        let says = self.descriptions.get(&(locks[0].clone(), holder.clone()));
-        let has_details = says.is_some() || mode != LockMode::Exclusive;
-        let details = has_details.then(|| Box::new((says.cloned().unwrap_or_default(), mode)));
+        let details = self.details(&locks[0], holder, mode);
         let first = self.lock_events.len();
         for lock in locks {
             self.tell_of(lock.clone(), change, details.clone());
         }
         &mut self.lock_events[first..]
+    }
+
+    /// Emits an event about an acquire, with the kind of its request.
+    pub(in crate::spec) fn tell_request(
+        &mut self,
+        locks: &[Resource],
+        waiter: &WaiterRecord,
+        change: LockChange,
+    ) {
+        for event in self.tell(locks, &waiter.holder, waiter.terms.mode, change) {
+            event.asked.is_pool = waiter.terms.pool.is_some();
+            event.asked.is_hold = waiter.terms.is_hold;
+        }
+    }
+
+    /// The details in the events of a claim that is stored under `first`.
+    pub(in crate::spec) fn details(
+        &self,
+        first: &Resource,
+        holder: &Holder,
+        mode: LockMode,
+    ) -> Option<Box<(Description, LockMode)>> {
+        let says = self.descriptions.get(&(first.clone(), holder.clone()));
+        let has_details = says.is_some() || mode != LockMode::Exclusive;
+        has_details.then(|| Box::new((says.cloned().unwrap_or_default(), mode)))
     }
 
     /// Emits one event.
@@ -40,6 +63,7 @@ impl Model {
             change,
             at_ms: self.now_ms,
             held_ms: None,
+            outcome: None,
             details,
             // For statistics only.
             asked: AcquireParams::default(),
@@ -68,7 +92,7 @@ impl Model {
         why: WaitEnd,
     ) -> Option<WaiterRecord> {
         let waiter = self.leave(resource, ticket)?;
-        let locks = locks_of(resource, &waiter.terms);
+        let locks = queues_of(resource, &waiter.terms);
         let change = LockChange::WaitEnded(ticket, why);
         self.tell(&locks, &waiter.holder, waiter.terms.mode, change);
         self.descriptions

@@ -41,9 +41,9 @@ impl Watcher {
                 | LockChange::ForceReleased(token) => known.tokens.remove(&token),
                 LockChange::Queued(ticket) => known.tickets.insert(ticket),
                 LockChange::WaitEnded(ticket, _) => known.tickets.remove(&ticket),
-                LockChange::Extended(token) | LockChange::Downgraded(token) => {
-                    known.tokens.contains(&token)
-                }
+                LockChange::Extended(token)
+                | LockChange::Downgraded(token)
+                | LockChange::ReleaseDeferred(token) => known.tokens.contains(&token),
                 LockChange::Used(_)
                 | LockChange::SessionEnded(_)
                 | LockChange::DelayEnded(_)

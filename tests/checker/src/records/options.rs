@@ -1,0 +1,102 @@
+//! The options of a grant or a waiter, and their stored layouts.
+
+use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::command::SessionId;
+use evermind_lock::key_set::KeySet;
+use serde::Deserialize;
+
+/// The stored options of a holder or a waiter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Layout")]
+pub struct OptionsRecord {
+    pub(crate) mode: LockMode,
+    pub(crate) max_hold_ms: Option<u64>,
+    pub(crate) lock_delay_ms: u64,
+    pub(crate) session: Option<SessionId>,
+    /// The keys that are granted together.
+    pub(crate) keys: Option<KeySet>,
+    /// The keys of which one is granted.
+    pub(crate) pool: Option<KeySet>,
+    pub(crate) is_hold: bool,
+}
+
+impl OptionsRecord {
+    pub(crate) fn of(claim: &Claim) -> Self {
+        let keys = claim.keys.set();
+        Self {
+            mode: claim.mode,
+            max_hold_ms: claim.max_hold_ms,
+            lock_delay_ms: claim.lock_delay_ms,
+            session: claim.lifetime.session(),
+            keys: keys.filter(|_| !claim.is_pool).cloned(),
+            pool: keys.filter(|_| claim.is_pool).cloned(),
+            is_hold: claim.is_hold,
+        }
+    }
+
+    /// The number of keys that are granted, and charged for.
+    pub(crate) fn key_count(&self) -> u32 {
+        self.keys.as_ref().map_or(1, KeySet::count)
+    }
+
+    /// The keys of a multi-key request, or the members of a pool.
+    pub(crate) fn named(&self) -> Option<&KeySet> {
+        self.keys.as_ref().or(self.pool.as_ref())
+    }
+
+    fn with(mut self, option: Tagged) -> Self {
+        match option {
+            Tagged::Mode(mode) => self.mode = mode,
+            Tagged::MaxHoldMs(ms) => self.max_hold_ms = Some(ms),
+            Tagged::LockDelayMs(ms) => self.lock_delay_ms = ms,
+            Tagged::Session(id) => self.session = Some(id),
+            Tagged::Keys(keys) => self.keys = Some(keys),
+            Tagged::ReleaseAfterMs => panic!("a lock is stored with the option of a release"),
+            Tagged::Pool(members) => self.pool = Some(members),
+            Tagged::Hold => self.is_hold = true,
+        }
+        self
+    }
+}
+
+/// A mode with fixed fields, or from cluster version 3 a list.
+#[derive(Deserialize)]
+enum Layout {
+    Exclusive(Fixed),
+    Shared(Fixed),
+    Permits(u32, u32, Fixed),
+    List(Vec<Tagged>),
+}
+
+type Fixed = (Option<u64>, u64, Option<SessionId>, Option<KeySet>);
+
+#[derive(Deserialize)]
+enum Tagged {
+    Mode(LockMode),
+    MaxHoldMs(u64),
+    LockDelayMs(u64),
+    Session(SessionId),
+    Keys(KeySet),
+    ReleaseAfterMs,
+    Pool(KeySet),
+    Hold,
+}
+
+impl From<Layout> for OptionsRecord {
+    fn from(layout: Layout) -> Self {
+        let (mode, (max_hold_ms, lock_delay_ms, session, keys)) = match layout {
+            Layout::Exclusive(fixed) => (LockMode::Exclusive, fixed),
+            Layout::Shared(fixed) => (LockMode::Shared, fixed),
+            Layout::Permits(permits, limit, fixed) => (LockMode::Permits { permits, limit }, fixed),
+            Layout::List(list) => return list.into_iter().fold(Self::default(), Self::with),
+        };
+        Self {
+            mode,
+            max_hold_ms,
+            lock_delay_ms,
+            session,
+            keys,
+            ..Self::default()
+        }
+    }
+}

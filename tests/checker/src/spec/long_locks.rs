@@ -1,0 +1,106 @@
+//! The bounds of a lease: 24 h, except for long locks.
+
+use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::command::LeaseChange;
+use evermind_lock::outcome::{Missing, Refusal};
+
+use super::Model;
+use super::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY, PERMITS_MAX};
+use crate::records::{GrantRecord, HeldRecord, OptionsRecord};
+
+/// A lease as in [`GrantRecord::length_ms`].
+pub(super) fn length(lease_ms: u64) -> u32 {
+    u32::try_from(lease_ms).unwrap_or(u32::MAX)
+}
+
+impl GrantRecord {
+    pub(super) fn is_long(&self) -> bool {
+        u64::from(self.length_ms) > LEASE_MS_MAX
+    }
+}
+
+impl Model {
+    /// The time until an expiry that has not passed.
+    pub(super) fn until(&self, end_ms: u64) -> u64 {
+        match end_ms {
+            NO_EXPIRY => NO_EXPIRY,
+            _ => end_ms - self.now_ms,
+        }
+    }
+
+    /// The longest lease up to `lease_ms` that a lock in this mode can have.
+    fn possible_ms(&self, lease_ms: u64, mode: LockMode) -> u64 {
+        match lease_ms {
+            _ if self.cluster_version < 3 || mode != LockMode::Exclusive => {
+                lease_ms.min(LEASE_MS_MAX)
+            }
+            NO_EXPIRY => NO_EXPIRY,
+            _ => lease_ms.min(LONG_LEASE_MS_MAX),
+        }
+    }
+
+    /// Clamps the requested options and the lease to their limits.
+    pub(super) fn within_bounds(&self, claim: &Claim) -> (OptionsRecord, u64) {
+        let mut terms = OptionsRecord::of(claim);
+        if terms.named().is_some() {
+            terms.mode = LockMode::Exclusive;
+        }
+        if let LockMode::Permits { permits, limit } = terms.mode {
+            let limit = limit.clamp(1, PERMITS_MAX);
+            terms.mode = LockMode::Permits {
+                permits: permits.clamp(1, limit),
+                limit,
+            };
+        }
+        let lease_ms = self.possible_ms(claim.lifetime.lease_ms().max(1), terms.mode);
+        let shortest_ms = terms.session.map_or(lease_ms, |_| 1);
+        let longest_ms = self.possible_ms(LONG_LEASE_MS_MAX, LockMode::Exclusive);
+        terms.max_hold_ms = terms
+            .max_hold_ms
+            .filter(|_| lease_ms != NO_EXPIRY)
+            .map(|max_ms| max_ms.max(shortest_ms).min(longest_ms));
+        terms.lock_delay_ms = match terms.mode {
+            LockMode::Exclusive if terms.keys.is_none() => {
+                terms.lock_delay_ms.min(LOCK_DELAY_MS_MAX)
+            }
+            _ => 0,
+        };
+        terms.is_hold &= terms.mode == LockMode::Exclusive && terms.session.is_none();
+        (terms, lease_ms)
+    }
+
+    /// The remaining time of a lease after an extend.
+    pub(super) fn changed_ms(
+        &self,
+        held: &HeldRecord,
+        change: LeaseChange,
+        may_hold: bool,
+    ) -> Result<u64, Refusal> {
+        let left_ms = self.until(held.grant.expires_ms);
+        let is_possible = |ms: u64| self.possible_ms(ms, held.terms.mode) == ms;
+        let is_permitted = |ms: u64| may_hold || ms <= LEASE_MS_MAX;
+        let too_long = Refusal::ExtendPastLimit { left_ms };
+        match change {
+            LeaseChange::Add(_) if left_ms == NO_EXPIRY => Ok(NO_EXPIRY),
+            LeaseChange::Add(by_ms) => left_ms
+                .checked_add(by_ms)
+                .filter(|ms| *ms != NO_EXPIRY && is_possible(*ms) && is_permitted(*ms))
+                .ok_or(too_long),
+            LeaseChange::Set(ms) if !is_possible(ms) => Err(too_long),
+            LeaseChange::Set(ms) if !is_permitted(ms) => Err(Refusal::Forbidden(Missing::Hold)),
+            LeaseChange::Set(ms) => Ok(ms.max(1)),
+        }
+    }
+
+    /// Counts a grant or an extend towards the hold-off of a restore, unless it is meant to last.
+    pub(super) fn note_grant(&mut self, left_ms: u64, terms: &OptionsRecord) {
+        if !is_lasting(left_ms, terms) {
+            self.note_lease(left_ms + terms.lock_delay_ms);
+        }
+    }
+}
+
+/// Returns `true` for a hold or a long lock.
+pub(super) fn is_lasting(lease_ms: u64, terms: &OptionsRecord) -> bool {
+    terms.is_hold || lease_ms > LEASE_MS_MAX
+}
