@@ -130,7 +130,8 @@ impl Caller {
 
     /// Tells the checker that the requests for the locks in `body` are not in the history.
     fn leave_unrecorded(&self, body: &Value) {
-        let keys = body["keys"].as_array().into_iter().flatten();
+        let sets = ["keys", "anyOf"].into_iter();
+        let keys = sets.filter_map(|field| body[field].as_array()).flatten();
         let keys = keys.chain([&body["key"]]).filter_map(Value::as_str);
         let locks = keys.map(|key| format!("{}:{key}", self.identity));
         let recorder = &self.clients.recorder;

@@ -202,14 +202,19 @@ impl<'a> Operator<'a> {
     }
 
     async fn make_key(&mut self, mut licence: Licence) {
-        let mut body = json!({"licenceKey": licence.secret});
+        let (path, mut body) = if self.rng.chance(250) {
+            (format!("/admin/licences/{}/keys", licence.id), json!({}))
+        } else {
+            ("/api-key".to_owned(), json!({"licenceKey": licence.secret}))
+        };
         match self.rng.between(0, 5) {
             0 => body["prefix"] = json!("shared-1"),
             1 => body["permissions"] = json!(["read"]),
             2 => body["expires"] = json!(self.date_in(1, 8)),
+            3 => body["permissions"] = json!(["acquire", "read", "hold"]),
             _ => {}
         }
-        let made = self.call(Method::POST, "/api-key", Some(&body)).await;
+        let made = self.call(Method::POST, &path, Some(&body)).await;
         let made = text(made.as_ref(), "id").zip(text(made.as_ref(), "apiKey"));
         let prefix = body["prefix"].as_str().unwrap_or_default().to_owned();
         licence.api_key = made.map(|(id, secret)| ApiKey { id, secret, prefix });

@@ -17,7 +17,7 @@ use crate::node::ADMIN_TOKEN;
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Question {
     /// The key, or the prefix of a list. A multi-key request names all its keys if this is the
-    /// first of them, and otherwise only this one.
+    /// first of them, and otherwise only this one. The grant of a pool replaces it with the member.
     pub(super) key: String,
     /// The uuid, or the id of a session. Empty until the server has chosen one.
     pub(super) uuid: String,
@@ -130,15 +130,16 @@ impl Question {
 
     /// The options as the history has them.
     pub(super) fn recorded_options(&self) -> Options {
-        let keys = self.options.keys.iter().map(|key| self.lock_name(key));
+        let named = |keys: &[String]| keys.iter().map(|key| self.lock_name(key)).collect();
         Options {
-            keys: keys.collect(),
+            keys: named(&self.options.keys),
+            any_of: named(&self.options.any_of),
             ..self.options.clone()
         }
     }
 
-    /// Reads a response, and stores the uuid or session id that the server chose. Returns the reply,
-    /// and how it violates the contract, if it does.
+    /// Reads a response, and stores the uuid, member or session id that the server chose. Returns
+    /// the reply, and how it violates the contract, if it does.
     pub(super) fn read(
         &mut self,
         status: u16,
@@ -166,6 +167,9 @@ impl Question {
         };
         if let Some(chosen) = chosen {
             chosen.clone_into(&mut self.uuid);
+        }
+        if let (Reply::Granted { .. }, Some(key)) = (&reply, body["config"]["key"].as_str()) {
+            key.clone_into(&mut self.key);
         }
         self.fence_from = body["fenceFrom"].as_u64();
         (reply, malformed)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evermind_checker::history::numbering::numbered;
-use evermind_checker::history::{Op, Reply};
+use evermind_checker::history::{LONGEST_LEASE_MS, Op, Reply};
 use evermind_lock::claim::LockMode;
 use tokio::time::sleep;
 
@@ -15,7 +15,9 @@ use crate::net::HostId;
 use crate::rng::Rng;
 
 mod bursts;
+mod long_locks;
 mod options;
+mod pools;
 mod renewed_waits;
 pub(super) mod scoped_calls;
 mod sessions;
@@ -31,9 +33,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(17);
 const SHORT: Duration = Duration::from_secs(6);
 
 const TRIES_MAX: u32 = 6;
-
-/// The longest lease: an extension by this much is always refused.
-const DAY_MS: u64 = 86_400_000;
 
 struct Client<'a> {
     clients: &'a Clients,
@@ -66,8 +65,8 @@ pub(super) async fn work(clients: &Clients, number: u64, rng: Rng, tenant: bool)
     }
 }
 
-/// A client whose requests have options: modes, several keys, sessions, `maxHold`, `lockDelay` and
-/// `after`.
+/// A client whose requests have options: modes, several keys, pools, long leases, sessions,
+/// `maxHold`, `lockDelay` and `after`.
 pub(super) async fn work_with_options(clients: &Clients, number: u64, rng: Rng, tenant: bool) {
     let mut client = Client::new(clients, number, rng, tenant);
     while !clients.is_over() {
@@ -232,7 +231,11 @@ impl<'a> Client<'a> {
 
     /// Another operation of the same uuid.
     fn same(&mut self, question: &Question, op: Op) -> Question {
+        let mut options = question.options.clone();
+        let has_outcome = op == Op::Release && self.made.is_multiple_of(3);
+        options.is_success = has_outcome.then_some(!self.made.is_multiple_of(9));
         Question {
+            options,
             idempotency: self.idempotency(),
             server_uuid: false,
             prefers_async: op == Op::Release && self.made.is_multiple_of(2),
@@ -336,7 +339,8 @@ impl<'a> Client<'a> {
             return;
         };
         let extend_by_ms = if self.rng.chance(100) {
-            DAY_MS
+            // Always refused.
+            LONGEST_LEASE_MS
         } else {
             self.rng.between(1, 10_000)
         };

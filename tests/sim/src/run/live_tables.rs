@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use evermind_checker::history::LockView;
+use evermind_checker::history::{LONGEST_LEASE_MS, LockView};
 use evermind_checker::log_checker::LiveView;
 use evermind_lock::command::LicenceId;
 use evermind_lock::names::IdentityId;
@@ -157,7 +157,7 @@ fn view(id: HostId, node: &Node) -> Option<LiveView> {
         let grant = lock.oldest();
         let shown = LockView {
             token: grant.fencing_token,
-            expires_in_ms: grant.expires_in_ms,
+            expires_in_ms: grant.expires_in_ms.min(LONGEST_LEASE_MS),
             waiting: lock.waiting,
             fifo: grant.fifo,
         };

@@ -15,7 +15,7 @@ mod slips;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use evermind_checker::history::Reply;
+use evermind_checker::history::{NO_EXPIRY, Reply};
 use evermind_checker::rules::restore::{Restore, check_restore};
 use evermind_lock::command::{Action, ChangeMember};
 use evermind_lock::limits::LEASE_MS_MAX;
@@ -110,7 +110,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         world.clients.cluster = Arc::new(KnownCluster::new(is_partitioned));
     }
     world.start_initial_members();
-    for plan in plans(&rng) {
+    for plan in plans(&rng, recovery) {
         world.add_client(move |clients| survivors::work(clients, plan));
     }
     let mut scene = Scene {
@@ -145,8 +145,8 @@ fn judge(scene: &Scene, restore: &Restore) -> Outcome {
     }
 }
 
-/// Two clients keep a lock for the whole run. The others compete in pairs.
-fn plans(rng: &Rng) -> Vec<Plan> {
+/// Up to four clients keep a lock for the whole run. The others compete in pairs, or for pools.
+fn plans(rng: &Rng, recovery: Recovery) -> Vec<Plan> {
     // The longest lease determines the hold-off if it exceeds 30 s.
     let longest_ms = rng.pick(&[12_000, 12_000, 40_000]);
     let plan = |number: u64| Plan {
@@ -158,13 +158,30 @@ fn plans(rng: &Rng) -> Vec<Plan> {
             _ => rng.pick(&[2_000, 8_000, longest_ms - 1_000]),
         },
         has_session: number == 1 || number > 3 && rng.chance(300),
+        is_pool: number == 7 || number == 9,
         work_ms_max: match number {
             0 | 1 => None,
             2 | 3 => Some(100),
             _ => Some(rng.pick(&[1_000, 4_000, 60_000])),
         },
     };
-    (0..10).map(plan).collect()
+    let mut plans: Vec<_> = (0..10).map(plan).collect();
+    plans.push(Plan {
+        number: 10,
+        lock: 7,
+        is_pool: true,
+        ..plans[0]
+    });
+    // No hold-off protects a long lock: only the backup does.
+    if recovery != Recovery::NewCluster {
+        plans.push(Plan {
+            number: 11,
+            lock: 8,
+            lease_ms: NO_EXPIRY,
+            ..plans[0]
+        });
+    }
+    plans
 }
 
 fn run(scene: &mut Scene, loss: Loss, recovery: Recovery) -> Result<Restore, String> {

@@ -11,6 +11,7 @@ use evermind_checker::stored::StoredNode;
 use evermind_checker::{
     Check, ClockBound, Verdict, Violation, WindowOptions, check_history, check_linearizability,
 };
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_storage::disk::{Disk, write_all_at};
 use evermind_storage::testing::{InlineExecutor, SimDisk};
 use serde::Serialize;
@@ -90,7 +91,7 @@ pub fn check(
         .iter()
         .filter(|record| matches!(record.reply, Reply::Granted { .. }))
         .count() as u64;
-    let broken = broken.or_else(|| unreasonable(&history, world.bootstrapped_us));
+    let broken = broken.or_else(|| unreasonable(&history, world));
     let mut outcome = Outcome {
         broken,
         grants,
@@ -132,11 +133,17 @@ pub fn check(
 
 /// Finds the refusal of an unused lock, or a refusal that has no log entry and that no fault
 /// explains.
-fn unreasonable(history: &History, bootstrapped_us: u64) -> Option<String> {
+fn unreasonable(history: &History, world: &World) -> Option<String> {
+    let is_upgraded = world.layout.first_cluster_version < CLUSTER_VERSION_3;
     let refused = history.records.iter().find(|record| match &record.reply {
         Reply::Refused {
             status: 423 | 429, ..
         } if record.uuid.starts_with(FIRST) => true,
+        Reply::Refused { code, .. }
+            if code == "cluster_conflict" && is_upgraded && record.needs_version_3() =>
+        {
+            false
+        }
         // The body after an acceptance names no entry. The log checker finds it.
         Reply::Refused { .. } if record.details.acceptance.is_some() => false,
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
@@ -144,7 +151,7 @@ fn unreasonable(history: &History, bootstrapped_us: u64) -> Option<String> {
             // The operator may have revoked the key.
             401 | 403 if record.key.starts_with(TENANT) => false,
             // The cluster had not applied its first API key, or its version, yet.
-            401 | 409 => record.invoked.0 / 1_000 > bootstrapped_us,
+            401 | 409 => record.invoked.0 / 1_000 > world.bootstrapped_us,
             _ => true,
         },
         _ => false,

@@ -11,14 +11,14 @@ pub(super) const IDENTITY: &str = "cycles";
 pub(super) const SCOPE: &str = "shared-1";
 
 const READ_WRITE: &str = "shared-1-read-write";
-const POOL: &str = "shared-1-pool";
+const SEMAPHORE: &str = "shared-1-pool";
 /// The other tenants use these keys too. One is outside [`SCOPE`].
 pub(super) const KEYS: [&str; 5] = [
     "shared-1-left",
     "shared-1-middle",
     "shared-right",
     READ_WRITE,
-    POOL,
+    SEMAPHORE,
 ];
 
 /// Runs rounds until the clients are told to finish. In a round, 2 to 4 clients each take one lock
@@ -26,8 +26,12 @@ pub(super) const KEYS: [&str; 5] = [
 pub(super) async fn work(caller: Caller) {
     let rng = &caller.rng;
     for round in (0..u64::MAX).take_while(|_| !caller.clients.is_over()) {
-        if round % 3 == 1 {
-            false_cycle(&caller, round).await;
+        if round % 2 == 1 {
+            let claims = match round / 2 % 3 {
+                0 => false_cycle(),
+                turn => pool_cycle(turn == 1),
+            };
+            scripted(&caller, round, claims).await;
             continue;
         }
         let mut keys = KEYS.to_vec();
@@ -50,19 +54,33 @@ pub(super) async fn work(caller: Caller) {
     }
 }
 
-/// Forms a cycle through the semaphore that is no deadlock: a third holder has enough permits.
-async fn false_cycle(caller: &Caller, round: u64) {
+/// A cycle through the semaphore that is no deadlock: a third holder has enough permits.
+fn false_cycle() -> [Vec<Value>; 3] {
     let lock = json!({"key": KEYS[0]});
-    let permits = |permits| json!({"key": POOL, "permits": permits, "limit": 3});
-    let mut parties = JoinSet::new();
-    for (number, claims) in [
+    let permits = |permits| json!({"key": SEMAPHORE, "permits": permits, "limit": 3});
+    [
         vec![permits(2)],
         vec![permits(1), lock.clone()],
         vec![lock, permits(1)],
     ]
-    .into_iter()
-    .enumerate()
-    {
+}
+
+/// A cycle through a pool. It is a deadlock only if the holders of both members wait.
+fn pool_cycle(is_deadlock: bool) -> [Vec<Value>; 3] {
+    let lock = |at: usize| json!({"key": KEYS[at]});
+    let mut third = vec![lock(2)];
+    third.extend(is_deadlock.then(|| lock(0)));
+    [
+        vec![lock(0), json!({"anyOf": KEYS[1..3]})],
+        vec![lock(1), lock(0)],
+        third,
+    ]
+}
+
+/// Lets each of three sessions make its acquires in order.
+async fn scripted(caller: &Caller, round: u64, claims: [Vec<Value>; 3]) {
+    let mut parties = JoinSet::new();
+    for (number, claims) in claims.into_iter().enumerate() {
         let caller = caller.clone();
         parties.spawn(async move {
             let owner = format!("party-{round}-{number}");
@@ -117,10 +135,14 @@ fn add_claim(body: &mut Value, key: &str, caller: &Caller) {
     let rng = &caller.rng;
     let other = rng.pick(&KEYS[..3]);
     match key {
-        POOL => (body["permits"], body["limit"]) = (json!(rng.between(1, 3)), json!(3)),
+        SEMAPHORE => (body["permits"], body["limit"]) = (json!(rng.between(1, 3)), json!(3)),
         READ_WRITE if rng.chance(500) => body["mode"] = json!("shared"),
         _ if other != key && rng.chance(120) => {
             body["keys"] = json!([key, other]);
+            return;
+        }
+        _ if other != key && rng.chance(250) => {
+            body["anyOf"] = json!([key, other]);
             return;
         }
         _ => {}

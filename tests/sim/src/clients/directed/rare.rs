@@ -116,6 +116,10 @@ async fn locks(c: &Caller) {
     let path = "/v1/locks?key=held&fencingToken=999999";
     expect("token_mismatch", c.delete(path).await);
 
+    expect("", c.acquire("short", "holder", json!({})).await);
+    let too_long = json!({"key": "short", "uuid": "holder", "lease": 86_400_001});
+    expect("forbidden", c.post("/lock/extend", too_long).await);
+
     let shared = json!({"mode": "shared"});
     expect("", c.acquire("read", "holder", shared).await);
     expect(

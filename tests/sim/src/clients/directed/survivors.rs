@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use evermind_checker::health::is_answered;
 use evermind_checker::history::sessions::SessionOp;
-use evermind_checker::history::{Op, Reply};
+use evermind_checker::history::{NO_EXPIRY, Op, Reply};
 use http::Method;
 use serde_json::Value;
 
@@ -42,10 +42,12 @@ pub struct Plan {
     pub number: u64,
     /// The number of the client's lock.
     pub lock: u64,
-    /// The lease, or the TTL of the session, in ms.
+    /// The lease, or the TTL of the session, in ms. [`NO_EXPIRY`] makes the lock a hold.
     pub lease_ms: u64,
     /// True if the lock belongs to a session.
     pub has_session: bool,
+    /// True if the client also accepts the lock with the previous number.
+    pub is_pool: bool,
     /// The longest time for which the client keeps the lock, in ms; `None` for as long as it can.
     pub work_ms_max: Option<u64>,
 }
@@ -90,6 +92,10 @@ impl Survivor<'_> {
         let Plan { number, lock, .. } = self.plan;
         let (key, uuid) = (format!("key-{lock}"), format!("survivor-{number}"));
         let mut question = Question::new(key, uuid, acquire(self.plan.lease_ms, 1, 500));
+        question.options.is_hold = self.plan.lease_ms == NO_EXPIRY;
+        if self.plan.is_pool {
+            question.options.any_of = vec![format!("key-{}", lock - 1), question.key.clone()];
+        }
         if self.plan.has_session {
             let ttl_ms = self.plan.lease_ms;
             let mut open = for_session("", SessionOp::Open { ttl_ms });
@@ -126,7 +132,10 @@ impl Survivor<'_> {
             let write = stores.write(&acquire.key, &acquire.uuid, token, None, at);
             self.clients.recorder.write(write);
             let sent_ms = self.now_ms();
-            let extend_by_ms = (sent_ms + self.plan.lease_ms).saturating_sub(deadline_ms);
+            let extend_by_ms = match self.plan.lease_ms {
+                NO_EXPIRY => RENEW_AFTER_MS,
+                lease_ms => (sent_ms + lease_ms).saturating_sub(deadline_ms),
+            };
             if extend_by_ms >= RENEW_AFTER_MS {
                 let mut renewal = match &acquire.options.session {
                     Some(id) => for_session(id, SessionOp::KeepAlive),

@@ -16,13 +16,13 @@ const RIGHT: &str = "shared-right";
 const READ_WRITE: &str = "shared-1-read-write";
 const SEMAPHORE: &str = "shared-semaphore";
 /// A semaphore whose limit is changed while it is in use.
-const POOL: &str = "shared-1-pool";
+const RESIZED: &str = "shared-1-pool";
 const KEYS: [&str; 8] = [
-    LEFT, LEFT, MIDDLE, RIGHT, READ_WRITE, READ_WRITE, SEMAPHORE, POOL,
+    LEFT, LEFT, MIDDLE, RIGHT, READ_WRITE, READ_WRITE, SEMAPHORE, RESIZED,
 ];
 
-/// The keys of multi-key requests, in byte order. The last set is refused while the semaphore is in
-/// use.
+/// The keys of multi-key requests and of pools, in byte order. The last set is refused while the
+/// semaphore is in use.
 const KEY_SETS: [&[&str]; 6] = [
     &[LEFT, MIDDLE],
     &[LEFT, RIGHT],
@@ -34,12 +34,12 @@ const KEY_SETS: [&[&str]; 6] = [
 
 impl Client<'_> {
     pub(super) async fn round_with_options(&mut self) {
-        match self.rng.between(0, 99) {
+        match self.rng.between(0, 114) {
             0..22 => self.use_session().await,
             22..27 => self.renew_wait().await,
             27..31 => {
                 let limit = self.small(2, 8);
-                self.operator.set_limit(self.tenant, POOL, limit).await;
+                self.operator.set_limit(self.tenant, RESIZED, limit).await;
             }
             31..38 => {
                 let key = self.rng.pick(&KEYS);
@@ -50,6 +50,9 @@ impl Client<'_> {
                 self.rng.pick(&KEYS).clone_into(&mut read.key);
                 self.ask(&mut read, Duration::from_secs(7)).await;
             }
+            100..108 => self.crowd_pools().await,
+            108..112 => self.hold_long().await,
+            112.. => self.downgrade_and_crash().await,
             _ => self.acquire_with_options(None).await,
         }
     }
@@ -70,7 +73,12 @@ impl Client<'_> {
             let keys = self.rng.pick(&KEY_SETS);
             key = keys[0];
             options.keys = keys.iter().map(|key| (*key).to_owned()).collect();
-        } else if key == SEMAPHORE || key == POOL {
+        } else if self.rng.chance(200) {
+            let members = self.rng.pick(&KEY_SETS);
+            key = members[0];
+            options.any_of = members.iter().map(|key| (*key).to_owned()).collect();
+            options.lock_delay_ms = self.rng.pick(&[0, 0, 600]);
+        } else if key == SEMAPHORE || key == RESIZED {
             options.mode = LockMode::Permits {
                 permits: self.small(1, 4),
                 // Now and then two clients disagree about the limit.
@@ -106,17 +114,21 @@ impl Client<'_> {
         }
     }
 
-    /// Another operation of the same uuid, which may name any of its keys.
+    /// Another operation of the same uuid, which may name any of its keys. Only a release may name
+    /// another member of a pool.
     pub(super) fn on_any_key(&mut self, acquire: &Question, op: Op) -> Question {
         let mut question = self.same(acquire, op);
-        let keys: Vec<&String> = acquire.options.keys.iter().collect();
+        let mut keys: Vec<&String> = acquire.options.keys.iter().collect();
+        if question.op == Op::Release {
+            keys.extend(&acquire.options.any_of);
+        }
         if !keys.is_empty() {
             question.key.clone_from(self.rng.pick(&keys));
         }
         question
     }
 
-    async fn read_own(&mut self, acquire: &Question) {
+    pub(super) async fn read_own(&mut self, acquire: &Question) {
         let mut read = self.on_any_key(acquire, Op::Read);
         read.options = Options::default();
         self.ask(&mut read, Duration::from_secs(7)).await;
@@ -140,6 +152,11 @@ impl Client<'_> {
                     operator.force_release(self.tenant, key, token).await;
                 }
                 (12..16, _) if !is_single => self.compete(acquire).await,
+                (16, _) => {
+                    let lease_ms = self.rng.between(1, 1_500);
+                    let mut set = self.on_any_key(acquire, Op::SetLease { lease_ms });
+                    self.ask(&mut set, SHORT).await;
+                }
                 _ => self.pause(400).await,
             }
             self.write(acquire, token);
@@ -168,7 +185,7 @@ impl Client<'_> {
             // The lock ends with its lease or its session.
             return;
         }
-        if acquire.key == READ_WRITE && self.rng.chance(300) {
+        if acquire.key == READ_WRITE && options.any_of.is_empty() && self.rng.chance(300) {
             // A downgrade, or an upgrade that is refused.
             let mut again = self.same(&acquire, acquire.op.clone());
             again.options.lock_delay_ms = 0;

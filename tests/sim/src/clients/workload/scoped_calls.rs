@@ -117,6 +117,7 @@ impl Scoped<'_> {
             }
             2 => options.keys = vec![key.clone(), format!("{key}-second")],
             3 => options.lock_delay_ms = 300,
+            4 => options.any_of = vec![key.clone(), format!("{key}-second")],
             _ => {}
         }
         if client.rng.chance(100) {
