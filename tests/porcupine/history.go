@@ -28,6 +28,7 @@ type record struct {
 	Details     struct {
 		Options struct {
 			Keys    []string
+			AnyOf   []string `json:"any_of"`
 			Mode    variant
 			Session string
 			AfterMs int64 `json:"after_ms"`
@@ -36,6 +37,10 @@ type record struct {
 }
 
 func (r record) locks() []string {
+	// The release of a pool may name any member. The key of a grant is its member.
+	if members := r.Details.Options.AnyOf; len(members) > 0 && r.Op.name == "Release" {
+		return members
+	}
 	if keys := r.Details.Options.Keys; len(keys) > 0 {
 		return keys
 	}
@@ -48,8 +53,9 @@ type variant struct {
 	name  string
 	grant struct {
 		Token       uint64
-		ExpiresInMs int64 `json:"expires_in_ms"`
-		WaitedMs    int64 `json:"waited_ms"`
+		ExpiresInMs int64  `json:"expires_in_ms"`
+		WaitedMs    int64  `json:"waited_ms"`
+		LeaseMs     uint64 `json:"lease_ms"`
 	}
 }
 
@@ -66,7 +72,7 @@ func (v *variant) UnmarshalJSON(text []byte) error {
 		switch name {
 		case "Session":
 			return v.UnmarshalJSON(fields)
-		case "Granted", "Extended", "Held":
+		case "Granted", "Extended", "Held", "SetLease":
 			return json.Unmarshal(fields, &v.grant)
 		}
 	}

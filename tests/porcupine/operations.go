@@ -1,10 +1,14 @@
 package main
 
 import (
+	"math"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 )
+
+// noExpiry is the lease of a request with that field.
+const noExpiry = math.MaxUint64
 
 // A claim is one uuid at one lock.
 type claim struct{ key, uuid string }
@@ -80,6 +84,11 @@ func (x index) add(r record, c claim) {
 		if r.Reply.name == "Unknown" {
 			x.lostReleases.add(c, r.Invoked)
 		}
+	case "SetLease":
+		// The new lease may be shorter than other responses have promised.
+		if leaseMs := r.Op.grant.LeaseMs; leaseMs != noExpiry && r.Reply.name != "Refused" {
+			x.lostReleases.add(c, x.deadline(r, int64(leaseMs)))
+		}
 	case "Close", "ForceClose":
 		x.sessionCloses.add(r.UUID, r.Invoked)
 	}
@@ -102,7 +111,8 @@ func (x index) observe(r record, c claim) (observation, bool) {
 		o.uuid = r.UUID
 		mayHaveWaited := x.acquires[c] > min(x.grants[c], 1)
 		isRepeated := r.Idempotency != "" && x.releases[release{c, r.Idempotency}] > 1
-		if mayHaveWaited || isRepeated || r.Details.Options.AfterMs > 0 {
+		mayBeElsewhere := len(r.Details.Options.AnyOf) > 0
+		if mayHaveWaited || mayBeElsewhere || isRepeated || r.Details.Options.AfterMs > 0 {
 			o.kind = maybeReleased
 		}
 	default:
@@ -115,13 +125,19 @@ func (x index) observe(r record, c claim) (observation, bool) {
 // its request + waited + expiresIn, less the clock drift.
 func (x index) safeUntil(r record, c claim) time.Duration {
 	grant := r.Reply.grant
-	// Cluster time is truncated to whole milliseconds.
-	lease := time.Duration(grant.WaitedMs+grant.ExpiresInMs-1) * time.Millisecond
-	until := r.Invoked + lease*1000/time.Duration(1000+x.driftPerMille)
+	until := x.deadline(r, grant.WaitedMs+grant.ExpiresInMs)
 	if session := r.Details.Options.Session; session != "" {
 		until = x.sessionCloses.limit(session, until)
 	}
 	return x.forced.limit(grant.Token, x.lostReleases.limit(c, until))
+}
+
+// deadline returns the earliest time at which leaseMs of cluster time have passed since a request.
+func (x index) deadline(r record, leaseMs int64) time.Duration {
+	// Cluster time is truncated to whole milliseconds.
+	lease := time.Duration(leaseMs-1) * time.Millisecond
+	// Divide first: a year in nanoseconds, times 1000, would overflow.
+	return r.Invoked + lease/time.Duration(1000+x.driftPerMille)*1000
 }
 
 // operations returns the history of each lock that clients request only as an exclusive lock.

@@ -233,11 +233,16 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// Fills in the outcome from a response, with the id of a session that it opened.
+/// Fills in the outcome from a response, with the member of a pool or the id of a new session.
 fn read(record: &mut Record, status: u16, retry_after_s: Option<u64>, body: &Value) {
     record.reply = Reply::of(&record.op, status, retry_after_s, body);
     record.details.no_reply = (record.reply == Reply::Unknown).then_some(NoReply::OutcomeUnknown);
     record.details.fence_from = body["fenceFrom"].as_u64();
+    if let (Reply::Granted { .. }, Some(member)) = (&record.reply, body["config"]["key"].as_str())
+        && !record.details.options.any_of.is_empty()
+    {
+        member.clone_into(&mut record.key);
+    }
     record.details.holder = matches!(record.reply, Reply::Held(_)).then(|| HolderView::of(body));
     if let (Op::Session(_), "", Some(id)) = (&record.op, &*record.uuid, body["id"].as_str()) {
         id.clone_into(&mut record.uuid);

@@ -24,6 +24,7 @@ pub(crate) fn grants(history: &History) -> Counts {
             ("shared", options.mode == LockMode::Shared),
             ("semaphore", is_semaphore),
             ("multi-key", !options.keys.is_empty()),
+            ("pool", !options.any_of.is_empty()),
             ("session", options.session.is_some()),
             ("maxHold", options.max_hold_ms.is_some()),
             ("lockDelay", options.lock_delay_ms > 0),

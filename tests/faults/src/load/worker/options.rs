@@ -13,7 +13,7 @@ use crate::load::operation::Operation;
 
 /// Each group of this many clients has its own locks, so that the queues do not grow with the load.
 const GROUP: u64 = 16;
-/// The keys of multi-key requests, in byte order.
+/// The keys of multi-key requests and of pools, in byte order.
 const KEY_SETS: [&[&str]; 3] = [&["a", "b"], &["b", "c"], &["a", "b", "c"]];
 const PERMITS: u32 = 4;
 
@@ -59,7 +59,7 @@ impl Worker<'_> {
             max_hold_ms: self.happens(30).then_some(max_hold_ms),
             ..Options::default()
         };
-        let name = match self.rng.u8(..10) {
+        let name = match self.rng.u8(..12) {
             0 | 1 => {
                 let names = KEY_SETS[self.rng.usize(..KEY_SETS.len())];
                 options.keys = names.iter().copied().map(key).collect();
@@ -75,6 +75,11 @@ impl Worker<'_> {
             5..=7 => {
                 options.mode = LockMode::Shared;
                 "read-write"
+            }
+            8 | 9 => {
+                let names = KEY_SETS[self.rng.usize(..KEY_SETS.len())];
+                options.any_of = names.iter().copied().map(key).collect();
+                names[0]
             }
             _ => {
                 if self.happens(40) {
@@ -99,7 +104,7 @@ impl Worker<'_> {
     }
 
     fn use_lock(&mut self, session: Option<&str>) {
-        let acquire = self.acquire_with_options(session);
+        let mut acquire = self.acquire_with_options(session);
         if self.happens(2) {
             self.disconnect(&acquire);
             return;
@@ -110,6 +115,7 @@ impl Worker<'_> {
         let Reply::Granted { token, .. } = granted.reply else {
             return;
         };
+        acquire.key.clone_from(&granted.key);
         self.write(&granted, token);
         match (self.rng.u8(..4), session) {
             (0, _) => drop(self.call(&Operation::of(&acquire.key, &acquire.uuid, Op::Read))),
