@@ -43,7 +43,9 @@ enum State {
 
 #[derive(Debug)]
 struct Client {
+    /// Of a pool that was granted, only the member.
     keys: Vec<usize>,
+    is_pool: bool,
     mode: LockMode,
     fifo: bool,
     hold_ms: u64,
@@ -60,6 +62,10 @@ impl Client {
     fn holds(&self, now_ms: u64) -> bool {
         let is_live = |until_ms| self.releases || until_ms >= now_ms;
         matches!(self.state, State::Holds(until_ms) if is_live(until_ms))
+    }
+
+    fn reserves(&self) -> bool {
+        self.keys.len() > 1 && !self.is_pool
     }
 
     fn meets(&self, other: &Client) -> bool {
@@ -103,7 +109,7 @@ impl World {
     }
 
     /// Half of the worlds have clients that want strict order, half have some that want several
-    /// locks.
+    /// locks or any of them.
     fn has_fifo(&self) -> bool {
         self.seed.is_multiple_of(2)
     }
@@ -121,9 +127,7 @@ impl World {
             } = event
             {
                 let client = usize::try_from(operation.sequence - 1).unwrap();
-                let is_granted = matches!(outcome, Outcome::Granted(_));
-                assert!(is_granted, "seed {}: {client}: {outcome:?}", self.seed);
-                self.granted(client);
+                self.granted(client, &outcome);
             }
         }
         outcome
@@ -144,6 +148,7 @@ impl World {
             caller: KeyId(1),
             claim: Claim {
                 mode: client.mode,
+                is_pool: client.is_pool,
                 ..Claim::exclusive(keys, lease_ms)
             },
             holder: holder(next),
@@ -155,21 +160,20 @@ impl World {
         self.clients.push(client);
         match self.enter(Some(acquired_by(next)), action) {
             Outcome::Queued => {}
-            Outcome::Granted(_) => self.granted(next),
-            other => panic!("seed {}: {next}: {other:?}", self.seed),
+            outcome => self.granted(next, &outcome),
         }
     }
 
     fn draw(&mut self) -> Client {
         let (has_fifo, has_several) = (self.has_fifo(), self.has_several());
         let rng = &mut self.rng;
-        let (keys, mode) = match rng.below(8) {
+        let (keys, mode) = match rng.below(if has_several { 11 } else { 8 }) {
             0..=2 => {
                 let permits = 1 + u32::try_from(rng.below(PERMITS.into())).unwrap();
                 let limit = PERMITS;
                 (vec![SEMAPHORE], LockMode::Permits { permits, limit })
             }
-            3 if has_several => {
+            3 | 8.. if has_several => {
                 let without = usize::try_from(rng.below(4)).unwrap();
                 let keys = (0..LOCKS).filter(|key| *key != without);
                 (keys.collect(), LockMode::Exclusive)
@@ -184,6 +188,7 @@ impl World {
             ),
         };
         let mut client = Client {
+            is_pool: keys.len() > 1 && rng.below(3) > 0,
             keys,
             mode,
             fifo: has_fifo && rng.below(3) == 0,
@@ -217,8 +222,15 @@ impl World {
         before.count() as u64
     }
 
-    fn granted(&mut self, number: usize) {
+    fn granted(&mut self, number: usize, outcome: &Outcome) {
         let (seed, now_ms) = (self.seed, self.now_ms);
+        match outcome {
+            Outcome::Granted(_) => {}
+            Outcome::GrantedMember(_, member) => {
+                self.clients[number].keys.retain(|own| key(*own) == *member)
+            }
+            other => panic!("seed {seed}: {number}: {other:?}"),
+        }
         let client = &self.clients[number];
         let waited_ms = now_ms - client.joined_ms;
         assert!(
@@ -253,7 +265,21 @@ impl World {
         let mut here = here.filter(|(_, other)| other.state == State::Waits && other.meets(client));
         client.mode == LockMode::Shared
             && number < self.phases[client.keys[0]]
-            && here.all(|(at, other)| !other.fifo && (at > number || other.keys.len() == 1))
+            && here.all(|(at, other)| !other.fifo && (at > number || !other.reserves()))
+    }
+
+    /// A free lock has no waiter, unless the first one has reserved it.
+    fn check_no_lock_is_idle(&self) {
+        for lock in 0..LOCKS {
+            let mut here = self.clients.iter().filter(|c| c.keys.contains(&lock));
+            let is_held = here.clone().any(|client| client.holds(self.now_ms));
+            let first = here.find(|client| client.state == State::Waits);
+            assert!(
+                is_held || first.is_none_or(Client::reserves),
+                "seed {}: lock {lock} is idle: {first:?}",
+                self.seed
+            );
+        }
     }
 
     /// Returns the time and the client of the next step.
@@ -294,6 +320,9 @@ impl World {
             let Some(next_ms) = all.into_iter().flatten().min() else {
                 break;
             };
+            if next_ms > self.now_ms {
+                self.check_no_lock_is_idle();
+            }
             self.now_ms = self.now_ms.max(next_ms);
             if due_ms.is_some_and(|ms| ms <= self.now_ms) {
                 self.enter(None, Action::Expire);
