@@ -8,6 +8,8 @@ use serde::Serialize;
 
 /// The header with the index of the Raft log entry that produced a response.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("evermind-log-index");
+/// The header that disables response buffering in nginx, with the value `no`.
+pub(crate) const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 pub(crate) fn json_bytes(body: &impl Serialize) -> Bytes {
     // Large enough for any response to a lock operation, which avoids reallocations.

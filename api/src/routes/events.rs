@@ -30,7 +30,7 @@ use super::read::check_terms;
 use crate::backend::{Backend, Condition};
 use crate::console::browsers::Browser;
 use crate::contract::decode;
-use crate::contract::encode::{json_bytes, ok};
+use crate::contract::encode::{BUFFERING, json_bytes, ok};
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
 use crate::contract::secrets::hash;
@@ -52,8 +52,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Disables response buffering in nginx.
-const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 struct Feed<B> {
     state: Arc<AppState<B>>,

@@ -14,7 +14,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 
-use crate::contract::encode::ok;
+use crate::contract::encode::{BUFFERING, ok};
 use crate::request::acceptance::Acceptance;
 
 /// Returns `true` if the request has the preference. HTTP/1.0 has no chunked encoding, and could
@@ -52,7 +52,7 @@ pub(super) async fn respond(
     *response.status_mut() = StatusCode::ACCEPTED;
     let headers = response.headers_mut();
     // Otherwise nginx holds the head back until the body arrives.
-    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    headers.insert(BUFFERING, HeaderValue::from_static("no"));
     headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC));
     headers.insert(
         ACCEPTED_AT,
