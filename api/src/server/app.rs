@@ -169,10 +169,7 @@ impl App {
         connection: ClientConnection,
     ) -> Response<Body> {
         let id = request_id(request.headers());
-        let has_room = connection
-            .slot
-            .as_ref()
-            .is_some_and(|slot| slot.is_half_free());
+        let slot = connection.slot.clone();
         // If a request has both `Transfer-Encoding` and `Content-Length`, hyper drops the latter,
         // so the conflict cannot be detected here. RFC 9112, section 6.1, requires closing the
         // connection after such a request, so every chunked request closes it.
@@ -195,7 +192,8 @@ impl App {
                 .await
         };
         let headers = response.headers_mut();
-        if has_room && self.locks.is_preferred() {
+        // In this order, because counting the free slots takes a mutex.
+        if self.locks.is_preferred() && slot.is_some_and(|slot| slot.is_half_free()) {
             headers.insert(PREFER_NODE, HeaderValue::from_static(THIS_NODE));
         }
         headers.insert(REQUEST_ID, id);
