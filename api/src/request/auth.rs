@@ -235,6 +235,16 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
     if values.next().is_some() {
         return Err(unauthorized("duplicate header Authorization"));
     }
+    // HTTP removes the space at the end of "Bearer ".
+    if value
+        .as_bytes()
+        .trim_ascii()
+        .eq_ignore_ascii_case(b"Bearer")
+    {
+        return Err(unauthorized(format!(
+            "the {what} is missing: nothing follows Bearer in the header Authorization; check that the variable that holds it is set"
+        )));
+    }
     let (scheme, secret) = value.as_bytes().split_at(value.len().min("Bearer ".len()));
     if !scheme.eq_ignore_ascii_case(b"Bearer ") {
         let wanted = what.to_lowercase();

@@ -230,3 +230,14 @@ async fn an_inactive_licence_is_reported_after_the_body_and_can_be_softened() {
     let licence = server.call("GET", "/v1/cluster", LICENCE_KEY, None).await;
     assert_eq!(licence.error(), (401, "unauthorized"));
 }
+
+#[tokio::test]
+async fn an_empty_key_is_reported_as_missing() {
+    let server = Server::start(Answer::Grant).await;
+    let reply = server.call("GET", "/v1/locks", "", None).await;
+    assert_eq!(reply.error(), (401, "unauthorized"));
+    assert!(
+        reply.message().starts_with("the API key is missing"),
+        "{reply:?}"
+    );
+}
