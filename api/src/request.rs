@@ -8,6 +8,7 @@ pub(crate) mod extract;
 #[cfg(test)]
 pub(crate) mod parameters;
 pub(crate) mod policy;
+mod probes;
 pub(crate) mod respond;
 pub(crate) mod state;
 pub(crate) mod timeout;

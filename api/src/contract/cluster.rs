@@ -50,6 +50,13 @@ pub(crate) fn wanted_role(role: Role) -> WantedRole {
     }
 }
 
+/// The query of a read of the cluster status. Other parameters have always been ignored.
+#[derive(Deserialize)]
+pub(crate) struct StatusQuery {
+    #[serde(default)]
+    pub(crate) probe: bool,
+}
+
 /// The query of a request to raise the cluster version.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -195,6 +202,27 @@ pub(crate) fn cluster_info(
         date_ms: status.date_ms,
         hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
     }
+}
+
+/// Adds the result of probing the members, of which `silent` did not respond.
+pub(crate) fn add_probes(info: &mut ClusterInfo, silent: &[NodeId]) {
+    let (mut voters, mut reachable_voters) = (0, 0);
+    for member in &mut info.members {
+        let is_reachable = !silent.contains(&member.id);
+        member.reachable = Some(is_reachable);
+        voters += u64::from(member.voter);
+        reachable_voters += u64::from(member.voter && is_reachable);
+        if !is_reachable {
+            info.healthy = Some(false);
+        }
+    }
+    let spare = if info.joint {
+        0
+    } else {
+        u64::saturating_sub(reachable_voters, voters / 2 + 1)
+    };
+    // A leader also discounts the voters that lag.
+    info.failure_tolerance = Some(info.failure_tolerance.unwrap_or(spare).min(spare));
 }
 
 pub(crate) fn audit_event((AuditId(id), event): &(AuditId, audit::AuditEvent)) -> AuditEvent {

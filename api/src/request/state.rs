@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::policy::Policy;
+use super::probes::Probes;
 use crate::access::{Access, AuditFile};
 use crate::admission::batches::BatchLimits;
 use crate::admission::rate_limit::{AddressRate, AuditedRate};
@@ -49,6 +50,7 @@ pub(crate) struct AppState<B> {
     pub(crate) http_metrics: Arc<HttpMetrics>,
     pub(crate) gauges: Arc<Gauges>,
     pub(crate) deadlocks: DeadlockCounts,
+    pub(crate) probes: Probes,
     pub(crate) browsers: Arc<Browsers>,
     pub(crate) retry_costs: RetryCosts,
     pub(crate) advises: bool,
@@ -108,6 +110,7 @@ impl<B: Backend> AppState<B> {
             http_metrics: Arc::default(),
             gauges: access.gauges,
             deadlocks: DeadlockCounts::default(),
+            probes: Probes::default(),
             advises: access.advises,
             browsers: Arc::new(browsers),
             retry_costs: RetryCosts::new(std::time::Instant::now()),

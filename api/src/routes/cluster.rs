@@ -18,10 +18,10 @@ use http::{Request, Response};
 use self::checks::{check_all_respond, check_majority_without, deserts};
 use super::audit;
 use super::audit::{Actor, Record, Sender};
+use super::read::cluster_status;
 use crate::backend::Backend;
-use crate::contract::cluster::{UpgradeQuery, check_node, cluster_info, member_role, wanted_role};
+use crate::contract::cluster::{StatusQuery, UpgradeQuery, check_node, member_role, wanted_role};
 use crate::contract::decode;
-use crate::contract::encode::json;
 use crate::contract::problem::Problem;
 use crate::request::extract::{MemberPath, Operator, Query};
 #[cfg(test)]
@@ -33,17 +33,17 @@ use crate::request::{body, respond};
 ///
 /// Returns the same response as `/v1/cluster`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/admin/cluster", operation_id = "getClusterAsOperator",
+    get, path = "/admin/cluster", operation_id = "getClusterAsOperator", params(param::Probe),
     responses((status = 200, description = "The cluster status",
         body = ref("#/components/schemas/ClusterStatus"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn show<B: Backend>(
     _: Operator,
     State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<StatusQuery>,
 ) -> Response<Body> {
-    let status = state.backend.status().cluster;
-    let backups = state.gauges.backups();
-    json(&cluster_info(&status, state.events.cluster_id, backups))
+    cluster_status(&state, query).await
 }
 
 /// Change the role of a member

@@ -19,7 +19,7 @@ use evermind_raft::api::Consistency;
 use http::Response;
 
 use crate::backend::{Backend, Condition};
-use crate::contract::cluster::cluster_info;
+use crate::contract::cluster::{StatusQuery, add_probes, cluster_info};
 use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page};
 use crate::contract::problem::Problem;
@@ -156,19 +156,34 @@ pub(crate) async fn locks<B: Backend>(
 
 /// Read the cluster status
 ///
-/// Returns this node's view of the cluster, without contacting other nodes.
+/// Returns this node's view of the cluster. It contacts other nodes only with `probe=true`.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/cluster", operation_id = "getCluster", tag = "reads",
+    get, path = "/v1/cluster", operation_id = "getCluster", tag = "reads", params(param::Probe),
     responses((status = 200, description = "The cluster status",
         body = ref("#/components/schemas/ClusterStatus"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
 ))]
 pub(crate) async fn cluster<B: Backend>(
     _: Reader,
     State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<StatusQuery>,
+) -> Response<Body> {
+    cluster_status(&state, query).await
+}
+
+pub(super) async fn cluster_status<B: Backend>(
+    state: &AppState<B>,
+    query: StatusQuery,
 ) -> Response<Body> {
     let status = state.backend.status().cluster;
-    let backups = state.gauges.backups();
-    json(&cluster_info(&status, state.events.cluster_id, backups))
+    let mut info = cluster_info(&status, state.events.cluster_id, state.gauges.backups());
+    if query.probe {
+        add_probes(
+            &mut info,
+            &state.probes.silent_members(&state.backend).await,
+        );
+    }
+    json(&info)
 }
 
 /// Check that the process is alive
