@@ -108,6 +108,8 @@ documented_routes! {
     "/admin/sessions/{identity}/{name}" => delete(session_admin::close);
     "/admin/events" => get(events::watch_all);
     "/admin/history/{identity}" => get(history::any);
+    "/admin/stats/{identity}" => get(statistics::keys_of_any);
+    "/admin/optimize/{identity}" => get(statistics::optimize_any);
     "/admin/audit" => get(audit::list);
     "/admin/backup" => get(backup::download);
     "/admin/cluster" => get(cluster::show);

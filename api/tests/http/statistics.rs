@@ -93,6 +93,21 @@ async fn a_team_sees_how_its_locks_are_used_and_no_others() {
 }
 
 #[tokio::test]
+async fn only_an_operator_reads_the_advice_of_any_tenant() {
+    let server = Server::start(Answer::Grant).await;
+    used(&server.fake, "tests", "ours", 300);
+    used(&server.fake, "strangers", "theirs", 300);
+    for (path, pointer) in [
+        ("/admin/stats/strangers", ""),
+        ("/admin/optimize/strangers", "/locks"),
+    ] {
+        let reply = server.admin("GET", path, None).await.json();
+        assert_eq!(keys(reply.pointer(pointer).unwrap()), ["theirs"]);
+        assert_eq!(server.get(path).await.status, 401);
+    }
+}
+
+#[tokio::test]
 async fn wrong_parameters_are_named() {
     let server = Server::start(Answer::Grant).await;
     for (query, named) in [

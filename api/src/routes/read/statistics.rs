@@ -1,4 +1,4 @@
-//! `GET /v1/optimize`, `/v1/stats/keys` and `/v1/stats/arrivals`.
+//! `GET /v1/optimize`, `/v1/stats/keys` and `/v1/stats/arrivals`, and their admin routes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::contract::lock_statistics::{
     retry_costs_reply, top_statistics,
 };
 use crate::contract::problem::Problem;
-use crate::request::extract::{Query, Reader};
+use crate::request::extract::{IdentityPath, Operator, Query, Reader};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::state::AppState;
@@ -44,10 +44,39 @@ pub(crate) async fn keys<B: Backend>(
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
     check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
-    let permit = state.list_responses.take(identity)?;
-    let (since_ms, mut locks) = summaries(&state, identity, &query.prefix).await;
+    top_keys(&state, identity, Some(identity), query).await
+}
+
+/// Read usage statistics of the busiest locks of any tenant
+///
+/// Returns the same response as `/v1/stats/keys`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/stats/{identity}", operation_id = "getLockStatisticsAsOperator",
+    params(param::Identity, param::Prefix, param::SortOrder, param::Limit),
+    responses((status = 200, description = "The statistics of each lock",
+        body = ref("#/components/schemas/LockStatistics"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
+pub(crate) async fn keys_of_any<B: Backend>(
+    _: Operator,
+    IdentityPath(identity): IdentityPath,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<StatisticsQuery>,
+) -> Result<Response<Body>, Problem> {
+    top_keys(&state, &identity, None, query).await
+}
+
+/// `payer` is the tenant whose limits the read counts towards, or `None` for the operator.
+async fn top_keys<B: Backend>(
+    state: &AppState<B>,
+    identity: &IdentityId,
+    payer: Option<&IdentityId>,
+    query: StatisticsQuery,
+) -> Result<Response<Body>, Problem> {
+    let permit = state.list_responses.take(payer)?;
+    let (since_ms, mut locks) = summaries(state, identity, payer, &query.prefix).await;
     let encode = || json_bytes(&top_statistics(since_ms, &mut locks, &query));
-    let bytes = state.time_budget.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -67,12 +96,40 @@ pub(crate) async fn keys<B: Backend>(
 pub(crate) async fn optimize<B: Backend>(
     Reader(admitted): Reader,
     State(state): State<Arc<AppState<B>>>,
-    Query(OptimizeQuery { prefix, goal }): Query<OptimizeQuery>,
+    Query(query): Query<OptimizeQuery>,
 ) -> Result<Response<Body>, Problem> {
     let identity = &admitted.caller.identity;
-    check_terms(&admitted.caller, Permission::Read, &prefix)?;
-    let permit = state.list_responses.take(identity)?;
-    let (since_ms, locks) = summaries(&state, identity, &prefix).await;
+    check_terms(&admitted.caller, Permission::Read, &query.prefix)?;
+    advice(&state, identity, Some(identity), query).await
+}
+
+/// Get advice on the lock settings of any tenant
+///
+/// Returns the same response as `/v1/optimize`, but requires the admin token.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/admin/optimize/{identity}", operation_id = "getRetryCostsAsOperator",
+    params(param::Identity, param::Prefix, param::AdviceGoal),
+    responses((status = 200, description = "The costs and the advice",
+        body = ref("#/components/schemas/RetryCosts"))),
+    extensions(("x-errors" = json!("InvalidRequest"))),
+))]
+pub(crate) async fn optimize_any<B: Backend>(
+    _: Operator,
+    IdentityPath(identity): IdentityPath,
+    State(state): State<Arc<AppState<B>>>,
+    Query(query): Query<OptimizeQuery>,
+) -> Result<Response<Body>, Problem> {
+    advice(&state, &identity, None, query).await
+}
+
+async fn advice<B: Backend>(
+    state: &AppState<B>,
+    identity: &IdentityId,
+    payer: Option<&IdentityId>,
+    OptimizeQuery { prefix, goal }: OptimizeQuery,
+) -> Result<Response<Body>, Problem> {
+    let permit = state.list_responses.take(payer)?;
+    let (since_ms, locks) = summaries(state, identity, payer, &prefix).await;
     let encode = || {
         let locks = advised_statistics(since_ms, &locks, goal);
         let (since, mut costs) = state
@@ -83,7 +140,7 @@ pub(crate) async fn optimize<B: Backend>(
         }
         json_bytes(&retry_costs_reply(since, &costs, locks))
     };
-    let bytes = state.time_budget.run(Some(identity), encode).await;
+    let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }
 
@@ -92,6 +149,7 @@ pub(crate) async fn optimize<B: Backend>(
 async fn summaries<B: Backend>(
     state: &AppState<B>,
     identity: &IdentityId,
+    payer: Option<&IdentityId>,
     prefix: &str,
 ) -> (u64, Vec<LockSummary>) {
     let statistics = &state.events.statistics;
@@ -101,10 +159,7 @@ async fn summaries<B: Backend>(
     for first in (0..count).step_by(SUMMARIES_AT_ONCE) {
         let places = first..count.min(first + SUMMARIES_AT_ONCE);
         let found = places.filter_map(|place| statistics.summary(place, identity, prefix, now_ms));
-        state
-            .time_budget
-            .run(Some(identity), || locks.extend(found))
-            .await;
+        state.time_budget.run(payer, || locks.extend(found)).await;
     }
     (since_ms, locks)
 }
