@@ -22,7 +22,7 @@ pub(crate) mod sessions;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{MethodRouter, get};
+use axum::routing::{MethodRouter, get, post};
 
 use self::cluster::{backup, bootstrap, names};
 use self::read::{deadlocks, statistics};
@@ -137,6 +137,7 @@ pub(crate) fn routes<B: Backend>() -> Routes<Arc<AppState<B>>> {
                 .post(console::log_in::<B>)
                 .delete(console::log_out::<B>),
         )
+        .at("/console/ticket", post(console::ticket::<B>))
         .at("/console/{*file}", get(pages::file))
         .at("/docs", get(pages::redirect))
         .at("/docs/", get(pages::page))

@@ -3,6 +3,9 @@
 //! The browser holds a cookie with the encrypted API key or admin token and an expiry. Every node
 //! can decrypt the cookie, and then checks the key or token as in any other request. After the
 //! login the page never has the secret, so no script can read it.
+//!
+//! A ticket has the same contents under another key. It is exchanged for a cookie, and is then
+//! recorded like a logout, so it needs no state of its own and works behind a load balancer.
 
 mod seal;
 #[cfg(test)]
@@ -20,7 +23,7 @@ use http::header::{AUTHORIZATION, COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 
-use self::seal::{LogInId, Seal};
+use self::seal::{COOKIE_LABEL, LogInId, Seal, TICKET_LABEL};
 use crate::contract::problem::Problem;
 use crate::contract::secrets::hash;
 
@@ -29,6 +32,7 @@ use crate::contract::secrets::hash;
 pub(crate) const FROM_CONSOLE: HeaderName = HeaderName::from_static("x-evermind-console");
 
 const LOGIN_LIFETIME_MS: u64 = 8 * 60 * 60 * 1_000;
+pub(crate) const TICKET_LIFETIME_MS: u64 = 60_000;
 /// The cookie name prefix that makes browsers accept the cookie only from this host over HTTPS, so
 /// that another site of the domain cannot replace it (RFC 6265bis, section 4.1.3.2).
 const HOST_ONLY: &str = "__Host-";
@@ -45,7 +49,9 @@ pub(crate) struct Browsers {
     /// two clusters of `evermind dev` would otherwise overwrite each other's cookies.
     cookie: String,
     seal: Seal,
-    /// The logouts at this node that a cluster version below 3 could not replicate.
+    ticket_seal: Seal,
+    /// The logouts at this node that a cluster version below 3 could not replicate, and the
+    /// tickets that were used here.
     local_logouts: Mutex<BTreeMap<LoginGroup, Logouts>>,
     /// Returns `true` if the lock table has the logout of a login.
     is_logged_out: Box<dyn Fn(Browser) -> bool + Send + Sync>,
@@ -66,6 +72,10 @@ pub(crate) enum NotLoggedIn {
     Expired,
     #[error("this browser has logged out")]
     LoggedOut,
+    #[error(
+        "this login link has expired, was already used, or is not for this cluster; run `evermind console` again"
+    )]
+    InvalidTicket,
 }
 
 impl From<NotLoggedIn> for Problem {
@@ -84,7 +94,8 @@ impl Browsers {
         Self {
             // Only the part of the id that is public anyway: see `Seal::new`.
             cookie: format!("evermind-console-{}", HEXLOWER.encode(&cluster_id[..4])),
-            seal: Seal::new(secret, cluster_id),
+            seal: Seal::new(COOKIE_LABEL, secret, cluster_id),
+            ticket_seal: Seal::new(TICKET_LABEL, secret, cluster_id),
             local_logouts: Mutex::default(),
             is_logged_out: Box::new(is_logged_out),
             wall_ms: Box::new(wall_ms),
@@ -92,14 +103,47 @@ impl Browsers {
     }
 
     /// Logs a browser in, and returns the `Set-Cookie` value.
-    /// `identity` is `None` for an admin token. `is_secure` is true if the browser uses HTTPS.
+    /// `who` is the `Authorization` header and its tenant, which is `None` for an admin token.
+    /// `is_secure` is true if the browser uses HTTPS.
     ///
     /// # Errors
     /// If the kernel provides no random bits.
     pub(crate) fn log_in(
         &self,
-        (authorization, identity): (&HeaderValue, Option<&str>),
+        who: (&HeaderValue, Option<&str>),
         is_secure: bool,
+    ) -> Result<String, getrandom::Error> {
+        let value = self.new_login(&self.seal, who)?;
+        Ok(self.set_cookie(&value, Duration::from_millis(LOGIN_LIFETIME_MS), is_secure))
+    }
+
+    /// Returns a ticket for one [`Self::log_in`] within [`TICKET_LIFETIME_MS`].
+    pub(crate) fn ticket(
+        &self,
+        who: (&HeaderValue, Option<&str>),
+    ) -> Result<String, getrandom::Error> {
+        self.new_login(&self.ticket_seal, who)
+    }
+
+    /// Uses up a ticket at this node. Returns its `Authorization` header, and the login that the
+    /// caller must end at the other nodes.
+    pub(crate) fn redeem(&self, ticket: &str) -> Result<(Browser, HeaderValue), NotLoggedIn> {
+        let opened = Self::open(&self.ticket_seal, ticket);
+        let (browser, authorization) = opened.ok_or(NotLoggedIn::InvalidTicket)?;
+        let issued_ms = browser.login.expires_ms.saturating_sub(LOGIN_LIFETIME_MS);
+        if issued_ms.abs_diff((self.wall_ms)()) >= TICKET_LIFETIME_MS
+            || (self.is_logged_out)(browser)
+            || !self.log_out_locally(browser)
+        {
+            return Err(NotLoggedIn::InvalidTicket);
+        }
+        Ok((browser, authorization))
+    }
+
+    fn new_login(
+        &self,
+        seal: &Seal,
+        (authorization, identity): (&HeaderValue, Option<&str>),
     ) -> Result<String, getrandom::Error> {
         let mut id = LogInId::default();
         getrandom::fill(&mut id)?;
@@ -110,25 +154,24 @@ impl Browsers {
             &team[..8],
             authorization.as_bytes(),
         ];
-        let value = self.seal.seal(id, contents.concat());
-        Ok(self.set_cookie(&value, Duration::from_millis(LOGIN_LIFETIME_MS), is_secure))
+        Ok(seal.seal(id, contents.concat()))
     }
 
     /// Returns the login in the request's cookie, if other nodes still accept it.
     pub(crate) fn login_of(&self, headers: &HeaderMap) -> Option<Browser> {
-        let (browser, _) = self.open(self.value(headers)?.0)?;
+        let (browser, _) = Self::open(&self.seal, self.value(headers)?.0)?;
         let has_ended = matches!(self.check(browser), Err(NotLoggedIn::Expired))
             || (self.is_logged_out)(browser);
         (!has_ended).then_some(browser)
     }
 
-    /// Ends a login at this node only, until it restarts.
-    pub(crate) fn log_out_locally(&self, browser: Browser) {
-        let mut logouts = self.local_logouts.lock();
-        logouts
-            .entry(browser.group)
-            .or_default()
-            .insert(browser.login);
+    /// Ends a login at this node only, until it restarts. Returns `false` if it had ended here before.
+    pub(crate) fn log_out_locally(&self, browser: Browser) -> bool {
+        let mut groups = self.local_logouts.lock();
+        let logouts = groups.entry(browser.group).or_default();
+        let was_valid = !logouts.covers(browser.login);
+        logouts.insert(browser.login);
+        was_valid
     }
 
     /// Returns the `Set-Cookie` value that deletes the request's cookie.
@@ -175,12 +218,13 @@ impl Browsers {
     /// Returns the valid login in the request's cookie, and its `Authorization` header.
     fn find(&self, headers: &HeaderMap) -> Result<(Browser, HeaderValue), NotLoggedIn> {
         let (value, _) = self.value(headers).ok_or(NotLoggedIn::NoCookie)?;
-        let (browser, authorization) = self.open(value).ok_or(NotLoggedIn::Unreadable)?;
+        let (browser, authorization) =
+            Self::open(&self.seal, value).ok_or(NotLoggedIn::Unreadable)?;
         self.check(browser).map(|()| (browser, authorization))
     }
 
-    fn open(&self, value: &str) -> Option<(Browser, HeaderValue)> {
-        let (id, contents) = self.seal.open(value)?;
+    fn open(seal: &Seal, value: &str) -> Option<(Browser, HeaderValue)> {
+        let (id, contents) = seal.open(value)?;
         let (&expires_ms, rest) = contents.split_first_chunk()?;
         let (&team, authorization) = rest.split_first_chunk()?;
         let mut authorization = HeaderValue::from_bytes(authorization).ok()?;

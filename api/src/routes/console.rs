@@ -1,4 +1,4 @@
-//! `/console/session`: logs a browser in to the console, and out.
+//! `/console/session` and `/console/ticket`: logs a browser in to the console, and out.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use data_encoding::HEXLOWER;
 use evermind_lock::command::Action;
 use evermind_lock::key_terms::Permissions;
 use evermind_lock::names::IdentityId;
-use evermind_protocol::Code;
+use evermind_protocol::{Code, ConsoleTicket};
 use evermind_raft::api::NodeError;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -18,10 +18,10 @@ use serde::Serialize;
 
 use crate::admission::Purpose;
 use crate::backend::Backend;
-use crate::console::browsers::FROM_CONSOLE;
+use crate::console::browsers::{Browser, FROM_CONSOLE, TICKET_LIFETIME_MS};
 use crate::contract::accounts::permission_words;
 use crate::contract::encode::json;
-use crate::contract::fields::{Fields, read_body};
+use crate::contract::fields::Fields;
 use crate::contract::problem::Problem;
 use crate::request::auth::{authenticate, authenticate_operator, bearer};
 use crate::request::connection::ClientConnection;
@@ -98,13 +98,51 @@ pub(crate) async fn show<B: Backend>(
     Ok(json(&visitor(&state, &headers, &connection).await?))
 }
 
-/// Logs a browser in, with an API key or an admin token.
+/// Returns a ticket with which a browser logs in as the caller.
+pub(crate) async fn ticket<B: Backend>(
+    State(state): State<Arc<AppState<B>>>,
+    Extension(connection): Extension<ClientConnection>,
+    browser: Option<Extension<Browser>>,
+    headers: HeaderMap,
+) -> Result<Response<Body>, Problem> {
+    // A login could otherwise outlast its expiry and its logout.
+    if browser.is_some() {
+        let detail = "a console login cannot create a ticket: send an API key or an admin token";
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
+    let visitor = visitor(&state, &headers, &connection).await?;
+    let who = (&headers[AUTHORIZATION], visitor.identity.as_deref());
+    Ok(json(&ConsoleTicket {
+        ticket: state.browsers.ticket(who)?,
+        expires_in_ms: TICKET_LIFETIME_MS,
+    }))
+}
+
+/// Returns the unchecked `Authorization` header for the secret or the ticket in a login's body.
+async fn credential<B: Backend>(state: &AppState<B>, body: &[u8]) -> Result<HeaderValue, Problem> {
+    const SECRET: &str = "secret";
+    const TICKET: &str = "ticket";
+    let fields = Fields::parse(body, &[SECRET, TICKET])?;
+    if fields.optional_json(TICKET).is_some() {
+        let ticket = fields.required_secret(TICKET, &"from `evermind console`")?;
+        let (used, authorization) = state.browsers.redeem(&ticket)?;
+        // Without a leader, the ticket stays valid at the other nodes until it expires.
+        let _ = replicate_logout(state, used).await;
+        return Ok(authorization);
+    }
+    let secret = fields.required_secret(SECRET, &"an API key or an admin token")?;
+    let authorization = HeaderValue::from_str(&format!("Bearer {}", secret.trim()));
+    let mut authorization = authorization.map_err(|_| Problem::new(Code::Unauthorized, NEITHER))?;
+    authorization.set_sensitive(true);
+    Ok(authorization)
+}
+
+/// Logs a browser in, with an API key, an admin token or a ticket.
 pub(crate) async fn log_in<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     Extension(connection): Extension<ClientConnection>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    const SECRET: &str = "secret";
     let mut headers = request.headers().clone();
     if !headers.contains_key(&FROM_CONSOLE) {
         // Prevents login CSRF.
@@ -112,13 +150,7 @@ pub(crate) async fn log_in<B: Backend>(
         return Err(Problem::invalid(detail));
     }
     let bytes = body::take(request, state.limits.body_timeout).await?;
-    let secret = read_body(&bytes, &[SECRET], |fields: &Fields<'_, 1>| {
-        let allowed = "an API key or an admin token";
-        Ok(fields.required_secret(SECRET, &allowed)?.trim().to_owned())
-    })?;
-    let authorization = HeaderValue::from_str(&format!("Bearer {secret}"));
-    let mut authorization = authorization.map_err(|_| Problem::new(Code::Unauthorized, NEITHER))?;
-    authorization.set_sensitive(true);
+    let authorization = credential(&state, &bytes).await?;
     headers.insert(AUTHORIZATION, authorization.clone());
     let visitor = visitor(&state, &headers, &connection).await?;
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
@@ -147,17 +179,22 @@ async fn end_login<B: Backend>(state: &AppState<B>, headers: &HeaderMap) -> Resu
     let Some(browser) = state.browsers.login_of(headers) else {
         return Ok(());
     };
+    replicate_logout(state, browser).await
+}
+
+async fn replicate_logout<B: Backend>(
+    state: &AppState<B>,
+    browser: Browser,
+) -> Result<(), Problem> {
     // Each group counts as a tenant, so that a flood of logouts delays only that group.
     let tenant = IdentityId::new(&HEXLOWER.encode(&browser.group.0)).expect("hex digits are valid");
     let action = Action::LogOut(browser.group, browser.login);
-    match state.backend.decide_for(&tenant, action).await {
-        Err(NodeError::NotUpgraded) => state.browsers.log_out_locally(browser),
-        decided => {
-            if decided.is_err() {
-                state.browsers.log_out_locally(browser);
-            }
-            respond::write(state, ready(decided), respond::done).await?;
-        }
+    let decided = state.backend.decide_for(&tenant, action).await;
+    if decided.is_err() {
+        state.browsers.log_out_locally(browser);
+    }
+    if !matches!(decided, Err(NodeError::NotUpgraded)) {
+        respond::write(state, ready(decided), respond::done).await?;
     }
     Ok(())
 }

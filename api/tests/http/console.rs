@@ -188,3 +188,51 @@ async fn a_failed_login_reports_its_reason() {
         assert!(status == 401 && reply.contains(reason), "{reply}");
     }
 }
+
+#[tokio::test]
+async fn a_ticket_logs_in_once_and_only_as_its_creator() {
+    let server = Server::upgraded().await;
+    assert_eq!(
+        server
+            .call("POST", "/console/ticket", "wrong", None)
+            .await
+            .status,
+        401
+    );
+    for (secret, admin_status) in [(API_KEY, 401), (ADMIN_TOKEN, 200)] {
+        let issued = server
+            .call("POST", "/console/ticket", secret, None)
+            .await
+            .json();
+        let ticket = issued["ticket"].as_str().unwrap();
+        let as_cookie = format!("{FROM}cookie: evermind-console-c1c1c1c1={ticket}\r\n");
+        assert_eq!(
+            status_of(&server, "GET /console/session", &as_cookie).await,
+            401
+        );
+
+        let body = json!({ "ticket": ticket }).to_string();
+        let (_, reply) = send(&server, "POST /console/session", FROM, &body).await;
+        let (_, cookie) = reply.split_once("set-cookie: ").unwrap();
+        let with = format!("{FROM}cookie: {}\r\n", cookie.split(';').next().unwrap());
+        assert_eq!(status_of(&server, "GET /console/session", &with).await, 200);
+        assert_eq!(
+            status_of(&server, "GET /admin/cluster", &with).await,
+            admin_status
+        );
+        assert_eq!(status_of(&server, "POST /console/ticket", &with).await, 403);
+
+        let other = App::new(server.fake.clone(), Limits::default(), Access::default());
+        other.reload(
+            AdminTokens::parse(ADMIN_TOKEN).ok(),
+            MetricsAccess::Off,
+            None,
+        );
+        let again = http::Request::post("/console/session")
+            .header("host", "t")
+            .header("content-type", "application/json")
+            .header("x-evermind-console", "1");
+        let again = other.call(again.body(body.into()).unwrap(), [127, 0, 0, 1].into());
+        assert_eq!(again.await.status(), 401);
+    }
+}

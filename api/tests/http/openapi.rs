@@ -12,11 +12,12 @@ use crate::support::server::{ADMIN_TOKEN, Server};
 
 /// The routes that the document omits: the static pages, the console login, and `/metrics` (see
 /// docs/reference/metrics.md).
-const ABOUT: [&str; 10] = [
+const ABOUT: [&str; 11] = [
     "/",
     "/console",
     "/console/",
     "/console/session",
+    "/console/ticket",
     "/console/{*file}",
     "/openapi.json",
     "/docs",

@@ -1,13 +1,15 @@
-//! Encrypts the console's cookie, with a key that all nodes of a cluster derive.
+//! Encrypts the console's cookies and tickets, with keys that all nodes of a cluster derive.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use data_encoding::BASE64URL_NOPAD;
 use evermind_raft::peer::Secret;
 
-/// Separates this key from other uses of the cluster secret. A new layout of the cookie needs a new
-/// label.
-const LABEL: &[u8] = b"evermind console cookie 1";
+/// Separates the key of the cookie from other uses of the cluster secret. A new layout of the
+/// cookie needs a new label.
+pub(super) const COOKIE_LABEL: &[u8] = b"evermind console cookie 1";
+/// A ticket has the layout of a cookie, but must not be valid as one.
+pub(super) const TICKET_LABEL: &[u8] = b"evermind console ticket 1";
 /// Bounds the work for a forged cookie. A real cookie has at most 410 bytes.
 const SEALED_BYTES_MAX: usize = 512;
 
@@ -25,11 +27,12 @@ impl Seal {
     ///
     /// The salt is the whole cluster id, of which the API reveals only 32 bits. A client would have
     /// to guess the other 96 random bits too, so its cookie is no test for a guess at the secret.
-    pub(super) fn new(secret: Option<&Secret>, cluster_id: &[u8; 16]) -> Self {
+    pub(super) fn new(label: &[u8], secret: Option<&Secret>, cluster_id: &[u8; 16]) -> Self {
         let salt = Salt::new(HKDF_SHA256, cluster_id);
         let derive = |secret: &[u8]| {
             let extracted = salt.extract(secret);
-            let key = extracted.expand(&[LABEL], &AES_256_GCM_SIV);
+            let info = [label];
+            let key = extracted.expand(&info, &AES_256_GCM_SIV);
             LessSafeKey::new(UnboundKey::from(key.expect("HKDF can produce 32 bytes")))
         };
         let keys = match secret {

@@ -165,3 +165,17 @@ fn a_flood_of_logouts_undoes_none_and_spares_other_tenants() {
     assert_eq!(greedy.iter().filter(is_refused).count(), greedy.len());
     assert_eq!(refusal(&node, &bystander), None);
 }
+
+#[test]
+fn a_ticket_is_valid_once_and_for_a_minute() {
+    let node = |now_ms| Browsers::new(None, &[1; 16], move || now_ms, |_| false);
+    let authorization = HeaderValue::from_static("Bearer secret");
+    let ticket = node(100_000)
+        .ticket((&authorization, None))
+        .expect("random bits");
+    assert!(node(160_000).redeem(&ticket).is_err());
+    assert!(node(40_000).redeem(&ticket).is_err());
+    let in_time = node(159_999);
+    assert_eq!(in_time.redeem(&ticket).expect("valid").1, authorization);
+    assert!(in_time.redeem(&ticket).is_err());
+}
