@@ -94,8 +94,9 @@ pub fn sufficient_lease_ms(lock: &LockSummary) -> Option<u64> {
         return None;
     }
     // The lease must suit extending and non-extending clients, however rare either kind is.
+    // The percentile is of no use if it includes extended grants, which may outlast any lease.
     let for_work = match holds.p999_ms {
-        Some(p999_ms) if holds.count >= SAMPLES_FOR_P999 => p999_ms * 3 / 2,
+        Some(p999_ms) if holds.count >= SAMPLES_FOR_P999 && gaps.count == 0 => p999_ms * 3 / 2,
         _ => longest_ms * 2,
     };
     let for_gaps = gaps.p999_ms.unwrap_or(0) * 3;
@@ -118,7 +119,10 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
         return (longer_ms > lease_ms).then_some(Advice::LongerLease(longer_ms));
     }
     let sufficient_ms = sufficient_ms?;
-    let typical_ms = lock.holds.p999_ms.max(lock.gaps.p999_ms)?;
+    let typical_ms = match lock.gaps.p999_ms {
+        Some(gap_ms) => gap_ms.max(counts.longest_hold_ms.into()),
+        None => lock.holds.p999_ms?,
+    };
     let is_long = lease_ms >= typical_ms * 10 && lease_ms >= sufficient_ms * 2;
     is_long.then_some(Advice::ShorterLease(sufficient_ms))
 }
@@ -216,7 +220,7 @@ mod tests {
         long.counts.longest_hold_ms = 60_000;
         assert_eq!(advise(&long), [Advice::ShorterLease(120_000)]);
         // Extending clients need only three extension intervals.
-        (long.holds.count, long.counts.longest_hold_ms) = (0, 0);
+        (long.holds.count, long.counts.longest_hold_ms) = (5_000, 0);
         long.gaps = Times {
             count: 1_000,
             p999_ms: Some(5_000),

@@ -201,12 +201,14 @@ impl LockRecord {
     fn held(&mut self, open: &Open, until_ms: u64, end: ArrivalEnd) {
         let held_ms = until_ms.saturating_sub(open.granted_ms);
         let has_worked = matches!(end, ArrivalEnd::Released | ArrivalEnd::ReleasedLate);
+        if has_worked {
+            self.current.holds.add(held_ms);
+        }
         if has_worked && open.is_extended {
             self.current
                 .gaps
                 .add(until_ms.saturating_sub(open.renewed_ms));
         } else if has_worked {
-            self.current.holds.add(held_ms);
             let longest_ms = &mut self.current.counts.longest_hold_ms;
             *longest_ms = (*longest_ms).max(u32::try_from(held_ms).unwrap_or(u32::MAX));
         }

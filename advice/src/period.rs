@@ -7,7 +7,7 @@ pub(super) const PERIOD_MS: u64 = 15 * 60 * 1_000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Period {
     pub(super) counts: Counts,
-    /// Hold times of grants that were released without an extension.
+    /// Hold times of grants that their holders released.
     pub(super) holds: Histogram,
     /// Times from the first request to the grant; 0 for an immediate grant.
     pub(super) waits: Histogram,

@@ -46,7 +46,7 @@ pub struct LockSummary {
     pub asked: AcquireParams,
     /// Event counts.
     pub counts: Counts,
-    /// Hold times of grants that were released without an extension.
+    /// Hold times of grants that their holders released.
     pub holds: Times,
     /// Wait times; 0 if the lock was free. A refused acquire contributes only a lower bound.
     pub waits: Times,

@@ -51,7 +51,7 @@ pub struct KeyStatistics {
     pub fifo: bool,
     /// True if the latest acquire was for a shared lock or a semaphore.
     pub shared: bool,
-    /// The hold times of the grants that were never extended.
+    /// The hold times of the grants that their holders released, with or without extensions.
     pub holds: Times,
     /// The wait times of acquires. An acquire that found the lock free counts as 0. For an acquire
     /// that failed, the time until the failure counts as a lower bound of the wait that it would

@@ -72,7 +72,7 @@ fn a_lock_is_known_by_what_its_clients_did() {
     assert_eq!(counts.busy_ms, 1_801);
     assert_eq!(
         (lock.holds.count, lock.gaps.count, lock.waits.count),
-        (2, 2, 4)
+        (3, 2, 4)
     );
     assert_eq!(lock.waits.p99_ms, None, "one in four was refused");
     let ends: Vec<_> = (known.arrivals(&resource("a", "k")).iter())
