@@ -4,8 +4,10 @@ use evermind_lock::limits::{LEASE_MS_MAX, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX};
 
 use crate::summary::LockSummary;
 
-/// Minimum number of recorded acquires before any advice is given.
+/// Minimum number of recorded acquires before advice is given, unless most leases expire.
 pub const SAMPLES_MIN: u64 = 200;
+/// Minimum number of expired leases that counts as a pattern.
+const EXPIRED_MIN: u32 = 5;
 /// Minimum number of samples for estimating the 99.9th percentile.
 const SAMPLES_FOR_P999: u64 = 2_000;
 /// Minimum queue length at which a lock is considered too coarse and finer-grained keys are
@@ -66,12 +68,13 @@ pub fn is_confident(lock: &LockSummary) -> bool {
     u64::from(lock.counts.grants) >= SAMPLES_FOR_P999
 }
 
-/// Returns advice for a lock, most important first. Empty below [`SAMPLES_MIN`] acquires.
+/// Returns advice for a lock, most important first. Below [`SAMPLES_MIN`] acquires, only a lock
+/// whose leases mostly expire gets advice.
 pub fn advise(lock: &LockSummary) -> Vec<Advice> {
     let counts = &lock.counts;
     let acquires = u64::from(counts.grants) + u64::from(counts.refused);
     if acquires < SAMPLES_MIN {
-        return Vec::new();
+        return Vec::from_iter(lease(lock).filter(|_| mostly_expires(lock)));
     }
     let is_refused = u64::from(counts.refused) * 100 >= acquires;
     let is_exclusive = !lock.asked.is_shared;
@@ -82,6 +85,11 @@ pub fn advise(lock: &LockSummary) -> Vec<Advice> {
         is_refused.then(|| window(lock)).flatten(),
     ];
     advice.into_iter().flatten().collect()
+}
+
+/// Returns `true` if at least 5 leases expired, and they are at least 50 % of the grants.
+pub fn mostly_expires(lock: &LockSummary) -> bool {
+    lock.counts.expired >= EXPIRED_MIN.max(lock.counts.grants.div_ceil(2))
 }
 
 /// Returns a safe lease length in ms, at most [`LEASE_MS_MAX`]. The lease is long enough for each
@@ -112,9 +120,12 @@ fn lease(lock: &LockSummary) -> Option<Advice> {
     let sufficient_ms = sufficient_lease_ms(lock);
     let is_no_accident = counts.too_late > 1 || sufficient_ms > Some(lease_ms);
     // The target is 0.1 %. The sample is small, so act at 0.05 %.
-    if u64::from(counts.too_late) * 2_000 > u64::from(counts.grants) && is_no_accident {
+    let is_often_late = u64::from(counts.too_late) * 2_000 > u64::from(counts.grants);
+    if (is_often_late && is_no_accident) || mostly_expires(lock) {
         // Hold times that exceed the lease are only partly observed.
-        let longer_ms = sufficient_ms.unwrap_or(0).max(lease_ms * 2);
+        let longer_ms =
+            sufficient_ms.unwrap_or_else(|| round_up(u64::from(counts.longest_hold_ms) * 2));
+        let longer_ms = longer_ms.max(lease_ms * 2).max(2 * lock.failover_ms);
         let longer_ms = longer_ms.min(LEASE_MS_MAX);
         return (longer_ms > lease_ms).then_some(Advice::LongerLease(longer_ms));
     }
@@ -247,6 +258,17 @@ mod tests {
         assert_eq!(advise(&late), [Advice::LongerLease(2_000)]);
         late.asked.lease_ms = 50_000_000;
         assert_eq!(advise(&late), [Advice::LongerLease(86_400_000)]);
+    }
+
+    #[test]
+    fn leases_that_mostly_expire_need_few_samples() {
+        let mut few = lock(11);
+        few.counts.expired = 5;
+        assert_eq!(advise(&few), []);
+        few.counts.expired = 10;
+        assert_eq!(advise(&few), [Advice::LongerLease(20_000)]);
+        few.counts.longest_hold_ms = 45_000;
+        assert_eq!(advise(&few), [Advice::LongerLease(90_000)]);
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub struct KeyStatistics {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64, required = true))]
     pub failover: Option<u64>,
-    /// The recommended changes, most important first. Empty with fewer than 200 acquires.
+    /// The recommended changes, most important first. Empty with fewer than 200 acquires, unless
+    /// at least 5 leases, and 50 % of all, have expired.
     pub advice: Vec<LockAdvice>,
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use evermind_advice::advice::{Advice, Goal, advise, is_confident};
+use evermind_advice::advice::{Advice, Goal, advise, is_confident, mostly_expires};
 use evermind_advice::retry_costs::{Cost, RetrySettings};
 use evermind_advice::{Arrival, LockSummary, Times};
 use evermind_lock::names::Key;
@@ -153,6 +153,17 @@ fn lock_advice(advice: Advice, lock: &LockSummary) -> LockAdvice {
     let counts = &lock.counts;
     let lease_ms = lock.asked.lease_ms;
     let (setting, value, why) = match advice {
+        Advice::LongerLease(ms) if mostly_expires(lock) && counts.too_late < counts.expired / 2 => {
+            (
+                "lease",
+                Some(ms),
+                format!(
+                    "{} of {} leases of {lease_ms} ms expired without a release; unless that is intended, release the lock after the work, or use a longer lease",
+                    counts.expired,
+                    counts.grants.max(counts.expired)
+                ),
+            )
+        }
         Advice::LongerLease(ms) => (
             "lease",
             Some(ms),

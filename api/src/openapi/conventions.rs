@@ -269,7 +269,7 @@ pub(super) fn add_response_headers(shared: &mut Components) {
         ("Preference-Applied", text("Always `respond-async`.")),
         ("Evermind-Advice", text(
             "A recommended lease in ms, based on the recent use of this lock, for example \
-            `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, \
+            `lease=4200`. Only sent by nodes that run with `--advise`, once the lock has enough samples, \
             and if it differs significantly from the requested lease.")),
         ("Retry-After", count("The number of seconds to wait before retrying.")),
         ("RateLimit", text(
