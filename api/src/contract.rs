@@ -21,3 +21,4 @@ pub(crate) mod query;
 pub(crate) mod refusals;
 pub(crate) mod secrets;
 pub(crate) mod session;
+mod wait;

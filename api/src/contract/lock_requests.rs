@@ -2,10 +2,7 @@
 
 use evermind_lock::claim::{Claim, Lifetime, LockMode};
 use evermind_lock::command::{Description, KeySet, LockKeys, SessionId};
-use evermind_lock::limits::{
-    LEASE_MS_MAX, LOCK_DELAY_MS_MAX, RETRY_ATTEMPTS_MAX, RETRY_STEP_MS_MAX, SEVERAL_WINDOW_MS_MAX,
-    WINDOW_MS_MAX,
-};
+use evermind_lock::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX};
 use evermind_lock::names::{Holder, Key, Metadata, NameError, Owner};
 use evermind_protocol::Mode;
 
@@ -14,13 +11,11 @@ use super::fields::{Fields, SOFT_FAIL};
 use super::idempotency::Fingerprint;
 use super::ids::session_text;
 use super::problem::Problem;
+use super::wait::{self, RETRY_ATTEMPTS, RETRY_DELAY, RETRY_JITTER, WAIT};
 
 const KEY: &str = "key";
 const KEYS: &str = "keys";
 const LEASE: &str = "lease";
-const RETRY_ATTEMPTS: &str = "retryAttempts";
-const RETRY_DELAY: &str = "retryDelay";
-const RETRY_JITTER: &str = "retryJitter";
 const UUID: &str = "uuid";
 const FIFO: &str = "fifo";
 const OWNER: &str = "owner";
@@ -51,7 +46,7 @@ pub(crate) struct AcquireBody {
 }
 
 impl AcquireBody {
-    pub(crate) const FIELDS: [&str; 17] = [
+    pub(crate) const FIELDS: [&str; 18] = [
         KEY,
         KEYS,
         LEASE,
@@ -69,25 +64,24 @@ impl AcquireBody {
         claim::MAX_HOLD,
         claim::LOCK_DELAY,
         claim::SESSION,
+        WAIT,
     ];
 
-    pub(crate) fn read(fields: &Fields<'_, 17>) -> Result<Self, Problem> {
+    pub(crate) fn read(fields: &Fields<'_, 18>) -> Result<Self, Problem> {
         fields.only_known_once()?;
-        let retry_attempts =
-            fields.number_or(RETRY_ATTEMPTS, 10, 0..=u64::from(RETRY_ATTEMPTS_MAX))?;
-        let step = 0..=RETRY_STEP_MS_MAX;
         let (key, keys) = key_or_keys(fields)?;
         let lease_ms = fields.optional_number(LEASE, 1..=LEASE_MS_MAX)?;
         let session = claim::session(fields, lease_ms)?;
         let lease_ms = lease_ms.unwrap_or(10_000);
         let shortest_ms = if session.is_some() { 1 } else { lease_ms };
+        let wait = wait::read(fields, keys.is_some())?;
         let body = Self {
             key,
             keys,
             lease_ms,
-            retry_attempts: u32::try_from(retry_attempts).expect("retry_attempts is at most 1000"),
-            retry_delay_ms: fields.number_or(RETRY_DELAY, 500, step.clone())?,
-            retry_jitter_ms: fields.number_or(RETRY_JITTER, 0, step)?,
+            retry_attempts: wait.retry_attempts,
+            retry_delay_ms: wait.retry_delay_ms,
+            retry_jitter_ms: wait.retry_jitter_ms,
             uuid: fields
                 .optional_text(UUID, &NameError::Holder)?
                 .map(|text| Holder::new(&text).map_err(|error| Problem::invalid_name(UUID, &error)))
@@ -114,21 +108,6 @@ impl AcquireBody {
             (body.limit, body.permits),
             body.lock_delay_ms,
         )?;
-        // Check the longest possible wait, so that validity does not depend on the random jitter.
-        let window_ms = retry_attempts * (body.retry_delay_ms + body.retry_jitter_ms);
-        let (window_ms_max, about) = if has_several {
-            (
-                SEVERAL_WINDOW_MS_MAX,
-                "1 min with keys, because such a request reserves free locks while it waits",
-            )
-        } else {
-            (WINDOW_MS_MAX, "10 min")
-        };
-        if window_ms > window_ms_max {
-            return Err(Problem::invalid(format!(
-                "retryAttempts x (retryDelay + retryJitter) must be at most {window_ms_max} ms ({about}); it is {window_ms}"
-            )));
-        }
         Ok(body)
     }
 

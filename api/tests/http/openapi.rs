@@ -259,6 +259,10 @@ async fn bounds_are_where_they_are_documented() {
                 // One of the two is required.
                 body["keys"] = json!(["a", "b"]);
             }
+            if field == "wait" {
+                body["retryAttempts"] = Value::Null;
+                body["retryDelay"] = Value::Null;
+            }
             if field == "session" {
                 // A session's locks have no lease of their own.
                 body.as_object_mut().unwrap().remove("lease");

@@ -379,3 +379,28 @@ async fn the_default_uuid_cannot_be_derived_from_the_request_id() {
         );
     }
 }
+
+#[tokio::test]
+async fn wait_stands_for_the_fewest_retries() {
+    let server = Server::start(Answer::Grant).await;
+    for (wait_ms, attempts) in [(0, 0), (2_500, 1), (600_000, 10)] {
+        server
+            .post(
+                "/lock/acquire",
+                format!(r#"{{"key":"k","wait":{wait_ms}}}"#),
+            )
+            .await;
+        let sent = server.fake.acquires().pop().unwrap();
+        assert_eq!((sent.window_ms, sent.retry_attempts), (wait_ms, attempts));
+    }
+    for body in [
+        r#"{"key":"k","wait":1,"retryJitter":0}"#,
+        r#"{"keys":["a","b"],"wait":60001}"#,
+    ] {
+        let reply = server.post("/lock/acquire", body).await;
+        assert!(
+            reply.status == 400 && reply.message().contains("wait"),
+            "{reply:?}"
+        );
+    }
+}
