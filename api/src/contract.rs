@@ -12,6 +12,7 @@ pub(crate) mod events;
 pub(crate) mod fields;
 pub(crate) mod idempotency;
 pub(crate) mod ids;
+mod lease;
 pub(crate) mod lock_replies;
 pub(crate) mod lock_requests;
 pub(crate) mod lock_statistics;

@@ -115,6 +115,9 @@ pub struct LockEvent<S = String, M = Metadata> {
     /// True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_expiry: bool,
+    /// True on the `held` and `granted` events of a hold, such as a deploy freeze.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
     /// Set on a `released` event if the release had an outcome.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
@@ -163,6 +166,7 @@ impl<S, M> LockEvent<S, M> {
             reason: None,
             expires_in_ms: None,
             no_expiry: false,
+            hold: false,
             outcome: None,
             outcome_message: None,
             held_ms: None,

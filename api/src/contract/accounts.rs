@@ -16,10 +16,11 @@ use super::ids::{key_id, licence_id};
 use super::problem::Problem;
 use super::secrets::{is_secret, new_identity};
 
-const PERMISSION_WORDS: [(&str, Permission); 3] = [
+const PERMISSION_WORDS: [(&str, Permission); 4] = [
     ("acquire", Permission::Acquire),
     ("read", Permission::Read),
     ("force", Permission::Force),
+    ("hold", Permission::Hold),
 ];
 
 /// The minimum elapsed time that a usage forecast assumes, so that early noise is not extrapolated.
@@ -94,7 +95,7 @@ pub(super) fn optional_name<T>(
 
 fn permissions(words: &[String]) -> Result<Permissions, Problem> {
     const INVALID: &str =
-        r#"permissions must be an array with any of "acquire", "read" and "force""#;
+        r#"permissions must be an array with any of "acquire", "read", "force" and "hold""#;
     let parse = |word: &String| {
         let mut all = PERMISSION_WORDS.into_iter();
         all.find_map(|(known, permission)| (known == word).then_some(permission))

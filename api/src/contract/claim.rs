@@ -1,4 +1,4 @@
-//! Reads and checks the options of an acquire: mode, permits, session and lock delay.
+//! Reads the options of an acquire: mode, permits, session and lock delay.
 
 use evermind_lock::command::SessionId;
 use evermind_lock::limits::PERMITS_MAX;
@@ -36,7 +36,7 @@ pub(crate) fn session<const N: usize>(
     };
     if lease_ms.is_some() {
         return Err(Problem::invalid(
-            "`lease` and `session` cannot be combined: a lock with a session is held until the session expires",
+            "`lease` and `session` cannot be combined, nor can `noExpiry` and `session`: a lock with a session is held until the session expires",
         ));
     }
     let id = parse_session(&text);
@@ -50,30 +50,4 @@ pub(crate) fn count<const N: usize>(
 ) -> Result<Option<u32>, Problem> {
     let count = fields.optional_number(name, 1..=PERMITS_MAX.into())?;
     Ok(count.map(|count| u32::try_from(count).expect("the count is at most PERMITS_MAX")))
-}
-
-/// Rejects conflicting acquire options, such as `permits` without `limit`.
-pub(crate) fn check(
-    (mode, has_several): (Option<&Mode>, bool),
-    (limit, permits): (Option<u32>, Option<u32>),
-    lock_delay_ms: u64,
-) -> Result<(), Problem> {
-    let is_shared = mode == Some(&Mode::Shared);
-    let why = match limit {
-        _ if has_several && (is_shared || limit.is_some() || lock_delay_ms > 0) => {
-            "`keys` supports only exclusive locks without a lock delay: omit `mode`, `limit` and `lockDelay`"
-        }
-        Some(_) if is_shared => {
-            "`mode: shared` cannot be combined with `limit`, which makes the key a semaphore"
-        }
-        None if permits.is_some() => {
-            "`permits` requires `limit`, the semaphore's total number of permits"
-        }
-        Some(limit) if permits > Some(limit) => "`permits` must be at most `limit`",
-        limit if lock_delay_ms > 0 && (is_shared || limit.is_some()) => {
-            "lockDelay applies only to exclusive locks"
-        }
-        _ => return Ok(()),
-    };
-    Err(Problem::invalid(why))
 }

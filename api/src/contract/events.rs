@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::lock_event::{LockChange, LockEvent, SessionEnd, WaitEnd};
-use evermind_lock::names::Key;
+use evermind_lock::names::{Key, OutcomeMessage};
 use evermind_lock::outcome::HeldReason;
 use evermind_lock::view::GrantView;
-use evermind_protocol::{EndReason, EventType};
+use evermind_protocol::{EndReason, EventType, JobOutcome};
 use evermind_raft::node::EventPosition;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::fields::echo;
-use super::lock_replies::{metadata, owner, share_fields};
+use super::lock_replies::{metadata, owner, share_fields, shown_ms};
 use super::problem::Problem;
 
 /// The maximum timeout of a long poll.
@@ -36,9 +37,18 @@ pub(crate) fn change(event: &LockEvent, cursor: String, is_for_operator: bool) -
         metadata: description.and_then(metadata),
         cluster_ms: Some(event.at_ms),
         held_ms: event.held_ms,
+        hold: event.asked.is_hold && matches!(event.change, LockChange::Granted(..)),
         share: share_fields(event.mode()),
         ..EventReply::new(kind(event.change))
     };
+    if let Some(outcome) = &event.outcome {
+        reply.outcome = Some(if outcome.is_success {
+            JobOutcome::Success
+        } else {
+            JobOutcome::Failure
+        });
+        reply.outcome_message = outcome.message.as_ref().map(OutcomeMessage::as_str);
+    }
     (reply.fencing_token, reply.ticket) = match event.change {
         LockChange::Granted(token, ticket) => (Some(token), ticket),
         LockChange::Released(token)
@@ -74,7 +84,9 @@ pub(crate) fn held<'a>(key: &'a Key, grant: &'a GrantView) -> EventReply<'a> {
     EventReply {
         key: Some(key.as_str()),
         fencing_token: Some(grant.fencing_token),
-        expires_in_ms: Some(grant.expires_in_ms),
+        expires_in_ms: Some(shown_ms(grant.expires_in_ms)),
+        no_expiry: grant.expires_in_ms == NO_EXPIRY,
+        hold: grant.is_hold,
         owner: owner(&grant.description),
         metadata: metadata(&grant.description),
         share: share_fields(grant.mode),

@@ -141,21 +141,6 @@ impl<'a, const N: usize> Fields<'a, N> {
             .transpose()
     }
 
-    pub(crate) fn required_number(
-        &self,
-        name: &str,
-        range: RangeInclusive<u64>,
-    ) -> Result<u64, Problem> {
-        match self.value(name) {
-            Some(raw) => number(name, raw, &range),
-            None => Err(Problem::invalid(format!(
-                "{name} is required: a whole number from {} to {}",
-                range.start(),
-                range.end()
-            ))),
-        }
-    }
-
     pub(crate) fn number_or(
         &self,
         name: &str,

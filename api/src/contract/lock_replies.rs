@@ -2,6 +2,7 @@
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Description, KeySet};
+use evermind_lock::limits::{LONG_LEASE_MS_MAX, NO_EXPIRY};
 use evermind_lock::names::{Holder, Key, Metadata, Owner};
 use evermind_lock::view::{self, GrantView, LockView, WaiterView};
 use evermind_protocol::{
@@ -14,6 +15,12 @@ use super::ids::key_id;
 
 /// The parameters of an acquire, as returned in its response.
 pub(crate) type Config = GrantConfig<Key, KeySet, Holder, Owner>;
+
+/// Returns a lease as responses show it. [`NO_EXPIRY`] becomes the longest finite lease, which is a
+/// safe lower bound for a client that does not know `noExpiry`.
+pub(crate) fn shown_ms(lease_ms: u64) -> u64 {
+    lease_ms.min(LONG_LEASE_MS_MAX)
+}
 
 pub(super) fn owner(description: &Description) -> Option<&str> {
     description.owner.as_ref().map(Owner::as_str)
@@ -49,9 +56,9 @@ pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a st
     LockInfo {
         key: view.key.as_str(),
         fencing_token: grant.fencing_token,
-        expires_in_ms: grant.expires_in_ms,
-        no_expiry: false,
-        hold: false,
+        expires_in_ms: shown_ms(grant.expires_in_ms),
+        no_expiry: grant.expires_in_ms == NO_EXPIRY,
+        hold: grant.is_hold,
         held_for_ms: grant.held_ms,
         api_key: grant.api_key.map(key_id),
         released: grant.is_released,
@@ -61,7 +68,7 @@ pub(crate) fn lock_info<'a>(view: &'a LockView, prefix: &str) -> LockInfo<&'a st
         metadata: metadata(&grant.description),
         share,
         keys: grant.keys.as_ref().map(|keys| key_names(keys, prefix)),
-        any_of: None,
+        any_of: grant.pool.as_ref().map(|pool| key_names(pool, prefix)),
         holders: holders.map(shared_holder).collect(),
         holder_count: is_shared.then_some(view.holders),
         fence_from: view.fence_from,
@@ -119,7 +126,7 @@ fn waiter_info<'a>(waiter: &'a WaiterView, prefix: &str) -> WaiterInfo<&'a str, 
         owner: owner(&waiter.description),
         metadata: metadata(&waiter.description),
         share: share_fields(waiter.mode),
-        any_of: None,
+        any_of: waiter.pool.as_ref().map(|pool| key_names(pool, prefix)),
         keys: waiter.keys.as_ref().map(|keys| key_names(keys, prefix)),
     }
 }

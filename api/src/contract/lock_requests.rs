@@ -1,33 +1,41 @@
 //! The validated bodies of acquire, extend and release requests.
 
 use evermind_lock::claim::{Claim, Lifetime, LockMode};
-use evermind_lock::command::{Description, KeySet, LockKeys, SessionId};
-use evermind_lock::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX};
-use evermind_lock::names::{Holder, Key, Metadata, NameError, Owner};
+use evermind_lock::command::{Description, JobOutcome, KeySet, LeaseChange, LockKeys, SessionId};
+use evermind_lock::limits::{LEASE_MS_MAX, LOCK_DELAY_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
+use evermind_lock::names::{Holder, Key, Metadata, NameError, OutcomeMessage, Owner};
 use evermind_protocol::Mode;
 
+use super::accounts::optional_name;
 use super::claim;
 use super::fields::{Fields, SOFT_FAIL};
 use super::idempotency::Fingerprint;
 use super::ids::session_text;
+use super::lease::{self, EXTEND_BY, LEASE};
 use super::problem::Problem;
 use super::wait::{self, RETRY_ATTEMPTS, RETRY_DELAY, RETRY_JITTER, WAIT};
 
 const KEY: &str = "key";
 const KEYS: &str = "keys";
-const LEASE: &str = "lease";
+const ANY_OF: &str = "anyOf";
+const HOLD: &str = "hold";
 const UUID: &str = "uuid";
 const FIFO: &str = "fifo";
 const OWNER: &str = "owner";
 const METADATA: &str = "metadata";
-const EXTEND_BY: &str = "extendBy";
+const OUTCOME: &str = "outcome";
+const OUTCOME_MESSAGE: &str = "outcomeMessage";
 const AFTER: &str = "after";
 
 /// A validated [`AcquireRequest`](evermind_protocol::AcquireRequest).
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of the request")]
 pub(crate) struct AcquireBody {
     pub(crate) key: Key,
+    /// The keys of a multi-key lock, or the members of a pool.
     pub(crate) keys: Option<KeySet>,
+    pub(crate) is_pool: bool,
+    pub(crate) is_hold: bool,
     pub(crate) lease_ms: u64,
     pub(crate) retry_attempts: u32,
     pub(crate) retry_delay_ms: u64,
@@ -46,7 +54,7 @@ pub(crate) struct AcquireBody {
 }
 
 impl AcquireBody {
-    pub(crate) const FIELDS: [&str; 18] = [
+    pub(crate) const FIELDS: [&str; 21] = [
         KEY,
         KEYS,
         LEASE,
@@ -65,19 +73,28 @@ impl AcquireBody {
         claim::LOCK_DELAY,
         claim::SESSION,
         WAIT,
+        ANY_OF,
+        lease::NO_EXPIRY,
+        HOLD,
     ];
 
-    pub(crate) fn read(fields: &Fields<'_, 18>) -> Result<Self, Problem> {
+    pub(crate) fn read(fields: &Fields<'_, 21>) -> Result<Self, Problem> {
         fields.only_known_once()?;
-        let (key, keys) = key_or_keys(fields)?;
-        let lease_ms = fields.optional_number(LEASE, 1..=LEASE_MS_MAX)?;
+        let pool = pool(fields)?;
+        let is_pool = pool.is_some();
+        let (key, keys) = match pool {
+            Some(pool) => (pool.first().clone(), Some(pool)),
+            None => key_or_keys(fields)?,
+        };
+        let lease_ms = lease::read(fields)?;
         let session = claim::session(fields, lease_ms)?;
         let lease_ms = lease_ms.unwrap_or(10_000);
-        let shortest_ms = if session.is_some() { 1 } else { lease_ms };
-        let wait = wait::read(fields, keys.is_some())?;
+        let wait = wait::read(fields, keys.is_some() && !is_pool)?;
         let body = Self {
             key,
             keys,
+            is_pool,
+            is_hold: fields.flag(HOLD)?,
             lease_ms,
             retry_attempts: wait.retry_attempts,
             retry_delay_ms: wait.retry_delay_ms,
@@ -93,22 +110,46 @@ impl AcquireBody {
             mode: claim::mode(fields)?,
             limit: claim::count(fields, claim::LIMIT)?,
             permits: claim::count(fields, claim::PERMITS)?,
-            max_hold_ms: fields.optional_number(claim::MAX_HOLD, 1..=LEASE_MS_MAX)?,
+            max_hold_ms: fields.optional_number(claim::MAX_HOLD, 1..=LONG_LEASE_MS_MAX)?,
             lock_delay_ms: fields.number_or(claim::LOCK_DELAY, 0, 0..=LOCK_DELAY_MS_MAX)?,
             session,
         };
-        if body.max_hold_ms.is_some_and(|ms| ms < shortest_ms) {
-            return Err(Problem::invalid(format!(
-                "maxHold must be at least the lease, which is {shortest_ms} ms"
-            )));
-        }
-        let has_several = body.keys.is_some();
-        claim::check(
-            (body.mode.as_ref(), has_several),
-            (body.limit, body.permits),
-            body.lock_delay_ms,
-        )?;
+        body.check()?;
         Ok(body)
+    }
+
+    /// Rejects conflicting options, such as `permits` without `limit`.
+    fn check(&self) -> Result<(), Problem> {
+        let is_shared = self.mode == Some(Mode::Shared);
+        let is_exclusive = !is_shared && self.limit.is_none();
+        let has_delay = self.lock_delay_ms > 0;
+        let why = if self.is_pool && (!is_exclusive || self.permits.is_some()) {
+            "`anyOf` supports only exclusive locks: omit `mode`, `limit` and `permits`"
+        } else if self.keys.is_some() && !self.is_pool && (!is_exclusive || has_delay) {
+            "`keys` supports only exclusive locks without a lock delay: omit `mode`, `limit` and `lockDelay`"
+        } else if is_shared && self.limit.is_some() {
+            "`mode: shared` cannot be combined with `limit`, which makes the key a semaphore"
+        } else if self.permits.is_some() && self.limit.is_none() {
+            "`permits` requires `limit`, the semaphore's total number of permits"
+        } else if self.permits > self.limit {
+            "`permits` must be at most `limit`"
+        } else if has_delay && !is_exclusive {
+            "lockDelay applies only to exclusive locks"
+        } else if self.is_hold && (!is_exclusive || self.session.is_some()) {
+            "`hold` supports only exclusive locks without a session: omit `mode`, `limit` and `session`"
+        } else if self.lease_ms > LEASE_MS_MAX && !is_exclusive {
+            "`noExpiry` and a `lease` above 24 h support only exclusive locks: omit `mode` and `limit`"
+        } else if self.lease_ms == NO_EXPIRY && self.max_hold_ms.is_some() {
+            "`noExpiry` and `maxHold` cannot be combined: send `lease` instead"
+        } else if self.session.is_none() && self.max_hold_ms.is_some_and(|ms| ms < self.lease_ms) {
+            return Err(Problem::invalid(format!(
+                "maxHold must be at least the lease, which is {} ms",
+                self.lease_ms
+            )));
+        } else {
+            return Ok(());
+        };
+        Err(Problem::invalid(why))
     }
 
     /// Returns the lock mode that `mode`, `limit` and `permits` describe.
@@ -125,6 +166,8 @@ impl AcquireBody {
     pub(crate) fn claim(&self) -> Claim {
         Claim {
             keys: LockKeys::new(self.key.clone(), self.keys.clone()),
+            is_pool: self.is_pool,
+            is_hold: self.is_hold,
             mode: self.lock_mode(),
             lifetime: Lifetime::new(self.lease_ms, self.session),
             max_hold_ms: self.max_hold_ms,
@@ -133,8 +176,6 @@ impl AcquireBody {
                 owner: self.owner.clone(),
                 metadata: self.metadata.clone(),
             },
-            is_pool: false,
-            is_hold: false,
         }
     }
 
@@ -156,6 +197,7 @@ impl AcquireBody {
                 self.metadata.as_ref().map(Metadata::as_str),
             ])
             .texts_if_any([terms.as_deref(), session.as_deref()])
+            .texts_if_any([self.is_pool.then_some(ANY_OF), self.is_hold.then_some(HOLD)])
             .finish()
     }
 }
@@ -166,30 +208,42 @@ pub(crate) struct ExtendBody {
     pub(crate) key: Key,
     pub(crate) keys: Option<KeySet>,
     pub(crate) uuid: Holder,
-    pub(crate) extend_by_ms: u64,
+    pub(crate) change: LeaseChange,
     pub(crate) soft_fail: bool,
 }
 
 impl ExtendBody {
-    pub(crate) const FIELDS: [&str; 5] = [KEY, KEYS, UUID, EXTEND_BY, SOFT_FAIL];
+    pub(crate) const FIELDS: [&str; 7] = [
+        KEY,
+        KEYS,
+        UUID,
+        EXTEND_BY,
+        SOFT_FAIL,
+        LEASE,
+        lease::NO_EXPIRY,
+    ];
 
-    pub(crate) fn read(fields: &Fields<'_, 5>) -> Result<Self, Problem> {
+    pub(crate) fn read(fields: &Fields<'_, 7>) -> Result<Self, Problem> {
         fields.only_known_once()?;
         let (key, keys) = key_or_keys(fields)?;
         Ok(Self {
             key,
             keys,
             uuid: uuid(fields)?,
-            extend_by_ms: fields.required_number(EXTEND_BY, 1..=LEASE_MS_MAX)?,
+            change: lease::change(fields)?,
             soft_fail: fields.flag(SOFT_FAIL)?,
         })
     }
 
     pub(crate) fn fingerprint(&self) -> [u8; 16] {
-        Fingerprint::new("extend")
+        let (name, ms) = match self.change {
+            LeaseChange::Add(ms) => ("extend", ms),
+            LeaseChange::Set(ms) => ("set lease", ms),
+        };
+        Fingerprint::new(name)
             .text(Some(self.key.as_str()))
             .text(Some(&self.uuid.text()))
-            .number(self.extend_by_ms)
+            .number(ms)
             .number(u64::from(self.soft_fail))
             .texts_if_any([joined(self.keys.as_ref()).as_deref()])
             .finish()
@@ -203,20 +257,24 @@ pub(crate) struct ReleaseBody {
     pub(crate) keys: Option<KeySet>,
     pub(crate) uuid: Holder,
     pub(crate) after_ms: u64,
+    /// Not in the fingerprint: a client omits it when it repeats the release for a 0.2.0 node.
+    pub(crate) outcome: Option<JobOutcome>,
     pub(crate) soft_fail: bool,
 }
 
 impl ReleaseBody {
-    pub(crate) const FIELDS: [&str; 5] = [KEY, KEYS, UUID, AFTER, SOFT_FAIL];
+    pub(crate) const FIELDS: [&str; 7] =
+        [KEY, KEYS, UUID, AFTER, SOFT_FAIL, OUTCOME, OUTCOME_MESSAGE];
 
-    pub(crate) fn read(fields: &Fields<'_, 5>) -> Result<Self, Problem> {
+    pub(crate) fn read(fields: &Fields<'_, 7>) -> Result<Self, Problem> {
         fields.only_known_once()?;
         let (key, keys) = key_or_keys(fields)?;
         Ok(Self {
             key,
             keys,
             uuid: uuid(fields)?,
-            after_ms: fields.number_or(AFTER, 0, 0..=LEASE_MS_MAX)?,
+            after_ms: fields.number_or(AFTER, 0, 0..=LONG_LEASE_MS_MAX)?,
+            outcome: outcome(fields)?,
             soft_fail: fields.flag(SOFT_FAIL)?,
         })
     }
@@ -253,7 +311,7 @@ fn key<const N: usize>(fields: &Fields<'_, N>) -> Result<Key, Problem> {
 
 /// Reads `key` or `keys`. For `keys`, returns the first key and the whole set.
 fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<KeySet>), Problem> {
-    let Some(names) = fields.optional_words(KEYS, &NameError::KeySet)? else {
+    let Some(keys) = key_set(fields, KEYS)? else {
         return Ok((key(fields)?, None));
     };
     if fields.optional_text(KEY, &NameError::Key)?.is_some() {
@@ -261,11 +319,53 @@ fn key_or_keys<const N: usize>(fields: &Fields<'_, N>) -> Result<(Key, Option<Ke
             "`key` and `keys` cannot be combined: send one of them",
         ));
     }
-    let wrong = |error: NameError| Problem::invalid(format!("keys: {error}"));
+    Ok((keys.first().clone(), Some(keys)))
+}
+
+fn pool<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<KeySet>, Problem> {
+    let pool = key_set(fields, ANY_OF)?;
+    if pool.is_some()
+        && fields
+            .optional_json(KEY)
+            .or(fields.optional_json(KEYS))
+            .is_some()
+    {
+        return Err(Problem::invalid(
+            "`anyOf` cannot be combined with `key` or `keys`: send one of them",
+        ));
+    }
+    Ok(pool)
+}
+
+fn key_set<const N: usize>(fields: &Fields<'_, N>, field: &str) -> Result<Option<KeySet>, Problem> {
+    let Some(names) = fields.optional_words(field, &NameError::KeySet)? else {
+        return Ok(None);
+    };
+    let wrong = |error: NameError| Problem::invalid(format!("{field}: {error}"));
     let keys = names.iter().map(|name| Key::new(name));
     let keys = keys.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
-    let keys = KeySet::try_from(keys).map_err(wrong)?;
-    Ok((keys.first().clone(), Some(keys)))
+    KeySet::try_from(keys).map(Some).map_err(wrong)
+}
+
+fn outcome<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<JobOutcome>, Problem> {
+    let message = fields.optional_text(OUTCOME_MESSAGE, &NameError::OutcomeMessage)?;
+    let message = optional_name(OUTCOME_MESSAGE, message.as_deref(), OutcomeMessage::new)?;
+    let is_success = match fields
+        .optional_text(OUTCOME, &"success or failure")?
+        .as_deref()
+    {
+        Some("success") => true,
+        Some("failure") => false,
+        Some(_) => return Err(Problem::invalid("outcome must be success or failure")),
+        None if message.is_some() => {
+            return Err(Problem::invalid("`outcomeMessage` requires `outcome`"));
+        }
+        None => return Ok(None),
+    };
+    Ok(Some(JobOutcome {
+        is_success,
+        message,
+    }))
 }
 
 /// Formats the options of an acquire as input to the hash that detects retries. The format must
@@ -408,6 +508,8 @@ mod tests {
             r#"{"key":"a","lockDelay":20000}"#,
             r#"{"keys":["a","b"]}"#,
             r#"{"keys":["a","c"]}"#,
+            r#"{"key":"a","hold":true}"#,
+            r#"{"key":"a","noExpiry":true}"#,
             r#"{"key":"a","session":"evs_00000000000000000000000000000000"}"#,
             r#"{"key":"a","session":"evs_00000000000000000000000000000001"}"#,
         ] {

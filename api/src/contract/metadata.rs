@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use evermind_lock::limits::METADATA_BYTES_MAX;
+use evermind_lock::limits::{METADATA_BYTES_MAX, REASON_BYTES_MAX};
 use evermind_lock::names::{Metadata, NameError};
-use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::problem::Problem;
@@ -36,6 +36,18 @@ pub(super) fn read(name: &str, sent: &str) -> Result<Metadata, Problem> {
     let object: BTreeMap<String, Value> = serde_json::from_str(sent).map_err(|_| invalid())?;
     let compact = serde_json::to_string(&object).map_err(|_| invalid())?;
     Metadata::new(&compact).map_err(|_| invalid())
+}
+
+/// Returns the field `reason` for a message: one line of at most 256 bytes.
+pub(super) fn reason(metadata: &Metadata) -> Option<String> {
+    #[derive(Deserialize)]
+    struct WithReason {
+        reason: Option<String>,
+    }
+    let reason = serde_json::from_str::<WithReason>(metadata.as_str())
+        .ok()?
+        .reason?;
+    Some(reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " "))
 }
 
 /// A serde visitor that checks the depth and field names of a JSON value without building it.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use evermind_lock::command::Description;
+use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::names::{Key, NameError, Owner};
 use evermind_lock::outcome::CurrentGrant;
 use evermind_protocol::{BatchResult, BlockingWaiter, Code, LockHolder, ProblemBody};
@@ -16,7 +17,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::encode::{LOG_INDEX, json_bytes};
-use super::lock_replies::{Config, metadata, owner};
+use super::lock_replies::{Config, metadata, owner, shown_ms};
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -29,7 +30,7 @@ pub(crate) struct KeyRefused;
 /// The optional fields of an error response, specific to its code. See [`ProblemBody`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Facts {
-    /// For a multi-key acquire, the key of the lock that another client holds.
+    /// For a multi-key acquire or a pool, the key of the lock that another client holds.
     pub(crate) key: Option<Key>,
     /// The holder's owner label and metadata.
     pub(crate) description: Option<Description>,
@@ -293,8 +294,8 @@ impl Problem {
             outside_prefix: facts.and_then(|facts| facts.outside_prefix),
             snapshot_too_large: facts.and_then(|facts| facts.snapshot_too_large),
             holder: self.holder.map(|current| LockHolder {
-                expires_in_ms: current.expires_in_ms,
-                no_expiry: false,
+                expires_in_ms: shown_ms(current.expires_in_ms),
+                no_expiry: current.expires_in_ms == NO_EXPIRY,
                 fencing_token: current.fencing_token,
                 waiting: current.waiting,
                 key: key.map(Key::as_str),

@@ -2,18 +2,21 @@
 
 use std::time::Duration;
 
+use evermind_lock::command::Description;
 use evermind_lock::details::Blocker;
 use evermind_lock::limits;
 use evermind_lock::mutant;
 use evermind_lock::names::{Key, Owner};
 use evermind_lock::outcome::{
-    CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Refusal, RevokeReason,
+    CurrentGrant, HeldReason, Limit, MemberRefusal, Missing, Outcome, Refusal, RevokeReason,
 };
 use evermind_lock::view::WaiterView;
 use evermind_protocol::{BlockingWaiter, Code};
 use evermind_raft::api::NodeError;
 
 use super::dates;
+use super::lock_replies::Config;
+use super::metadata::reason;
 use super::problem::{Facts, Problem};
 
 /// The maximum `Retry-After` for a held lock, which may be released long before its lease expires.
@@ -76,8 +79,11 @@ impl From<Refusal> for Problem {
                 Code::LockNotFound,
                 "the lock is not held: it was released, its lease expired, or it was never acquired",
             ),
+            Refusal::ExtendPastLimit { left_ms } if left_ms > limits::LEASE_MS_MAX => Problem::invalid(format!(
+                "extendBy would extend the lease beyond 366 days, or the API key lacks the `hold` permission: {left_ms} ms are left now"
+            )),
             Refusal::ExtendPastLimit { left_ms } => Problem::invalid(format!(
-                "extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added",
+                "lease, noExpiry or extendBy would extend the lease beyond {} ms (24 h): {left_ms} ms are left now, so at most {} can be added. Only an exclusive lock and an API key with the `hold` permission allow up to 366 days",
                 limits::LEASE_MS_MAX,
                 limits::LEASE_MS_MAX.saturating_sub(left_ms),
             )),
@@ -173,7 +179,7 @@ const KIND_MISMATCH: &str = "a key with holders or waiters cannot switch between
 const SESSION_NOT_FOUND: &str =
     "the session has expired, was closed, or never existed, and holds no locks: open a new session";
 
-const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
+const UUID_IN_USE: &str = "this uuid already holds or waits for the lock with different `keys`, `anyOf`, `hold`, `session`, `mode`, `limit`, `permits`, `maxHold` or `lockDelay`: repeat the options of its first request, or use a new uuid";
 
 const CLEANUP: &str = "the outcome depends on expired locks or waits that the cluster is still removing; nothing was done: retry in a moment";
 
@@ -220,15 +226,46 @@ pub(crate) fn max_hold(
     })
 }
 
+/// Returns the message for an acquire that found a pool or a semaphore fully in use.
+pub(crate) fn exhausted(outcome: &Outcome, config: &Config) -> Option<String> {
+    let Outcome::Refused(Refusal::LockHeld { reason, .. }) = outcome else {
+        return None;
+    };
+    let wanted = match (&config.any_of, config.share.limit) {
+        (Some(_), _) => "the pool has no free member".to_owned(),
+        (None, Some(limit)) => {
+            format!("the semaphore has too few of its {limit} permits available")
+        }
+        (None, None) => return None,
+    };
+    match reason {
+        HeldReason::NoWait => Some(wanted + ", and the request does not wait"),
+        HeldReason::WindowPassed => Some(wanted + ", and the waiting window has passed"),
+        _ => None,
+    }
+}
+
+/// Adds the holder's owner label and reason to the message, if its metadata has a reason.
+fn with_reason(problem: Problem, holder: Option<&Description>) -> Problem {
+    let Some(reason) = holder.and_then(|holder| reason(holder.metadata.as_ref()?)) else {
+        return problem;
+    };
+    let detail = match holder.and_then(|holder| holder.owner.as_ref()) {
+        Some(owner) => format!("{} (held by {owner}: {reason})", problem.detail()),
+        None => format!("{} (reason: {reason})", problem.detail()),
+    };
+    problem.explain(detail)
+}
+
 /// Adds the holder or the waiter that blocks an acquire to its "lock held" error.
-pub(crate) fn blocked(problem: Problem, blocker: Blocker, is_multi_key: bool) -> Problem {
+pub(crate) fn blocked(problem: Problem, blocker: Blocker, has_several_keys: bool) -> Problem {
     match blocker {
         Blocker::Holder {
             key,
             description,
             delay_ms,
-        } => problem.facts(Facts {
-            key: is_multi_key.then_some(key),
+        } => with_reason(problem, description.as_ref()).facts(Facts {
+            key: has_several_keys.then_some(key),
             description,
             delay: delay_ms,
             ..Facts::default()
@@ -276,7 +313,9 @@ fn forbidden(missing: Missing) -> Problem {
     let detail = match missing {
         Missing::Acquire => "the API key lacks the `acquire` permission",
         Missing::Read => "the API key lacks the `read` permission",
-        Missing::Hold => "the API key lacks the `hold` permission",
+        Missing::Hold => {
+            "the API key lacks the `hold` permission, which is required for a hold and for a lease above 24 h"
+        }
         Missing::Force => {
             "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
         }

@@ -9,6 +9,7 @@ use evermind_lock::command::{Acquire, Idempotency};
 use evermind_lock::details::{DetailedDecision, GrantTerms};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::licence::FoundKey;
+use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::mutant;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_lock::outcome::{Granted, HeldReason, Outcome, Refusal};
@@ -19,10 +20,10 @@ use uuid::{NoContext, Timestamp, Uuid};
 use super::reply::Reply;
 use super::window;
 use crate::backend::{Backend, PendingAcquire};
-use crate::contract::lock_replies::{Config, share_fields};
+use crate::contract::lock_replies::{Config, share_fields, shown_ms};
 use crate::contract::lock_requests::AcquireBody;
 use crate::contract::problem::Problem;
-use crate::contract::refusals::blocked;
+use crate::contract::refusals::{blocked, exhausted};
 use crate::request::auth::Authentication;
 use crate::request::respond::{self, refused};
 use crate::request::state::AppState;
@@ -102,8 +103,11 @@ pub(crate) async fn acquire<B: Backend>(
     };
     let details = details.map(|details| *details).unwrap_or_default();
     config.share.limit = details.pinned_limit.or(config.share.limit);
+    if let Outcome::GrantedMember(_, member) = &outcome {
+        config.key = member.clone();
+    }
     let reply = match outcome {
-        Outcome::Granted(granted) => {
+        Outcome::Granted(granted) | Outcome::GrantedMember(granted, _) => {
             if granted.waited_ms > 0 {
                 let lasted = (window_ms, Some(granted.waited_ms));
                 note_wait(state, caller, &config, lasted, granted.attempts);
@@ -129,9 +133,13 @@ pub(crate) async fn acquire<B: Backend>(
                 // already counted.
                 note_wait(state, caller, &config, (window_ms, None), *attempts);
             }
+            let detail = exhausted(&other, &config);
             let mut problem = refused(state, log_index, other);
+            if let Some(detail) = detail {
+                problem = problem.explain(detail);
+            }
             if let Some(blocker) = details.blocker {
-                problem = blocked(problem, blocker, config.keys.is_some());
+                problem = blocked(problem, blocker, wanted.keys.is_some());
             }
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
@@ -148,11 +156,14 @@ pub(crate) async fn acquire<B: Backend>(
 fn config(wanted: &AcquireBody) -> Config {
     Config {
         key: wanted.key.clone(),
-        keys: wanted.keys.clone(),
-        any_of: None,
-        no_expiry: false,
-        hold: false,
-        lease: wanted.session.is_none().then_some(wanted.lease_ms),
+        keys: wanted.keys.clone().filter(|_| !wanted.is_pool),
+        any_of: wanted.keys.clone().filter(|_| wanted.is_pool),
+        lease: wanted
+            .session
+            .is_none()
+            .then_some(shown_ms(wanted.lease_ms)),
+        no_expiry: wanted.lease_ms == NO_EXPIRY,
+        hold: wanted.is_hold,
         retry_attempts: wanted.retry_attempts,
         retry_delay: wanted.retry_delay_ms,
         retry_jitter: wanted.retry_jitter_ms,
@@ -203,8 +214,8 @@ fn grant<B: Backend>(
         config,
         message: (),
         fencing_token: granted.fencing_token,
-        expires_in_ms: expires_in,
-        no_expiry: false,
+        expires_in_ms: shown_ms(expires_in),
+        no_expiry: expires_in == NO_EXPIRY,
         waited_ms: granted.waited_ms,
         fence_from,
     }

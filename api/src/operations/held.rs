@@ -2,8 +2,10 @@
 
 use std::pin::pin;
 
-use evermind_lock::command::{Action, Extend, Idempotency, LeaseChange, LockKeys, Release};
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
+use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
 use evermind_lock::key_set::KeySet;
+use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
 use evermind_protocol::{Extended, Released};
 use futures_util::future::Either;
@@ -11,6 +13,7 @@ use futures_util::future::Either;
 use super::acquire::resource;
 use super::reply::Reply;
 use crate::backend::Backend;
+use crate::contract::lock_replies::shown_ms;
 use crate::contract::lock_requests::{ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
 use crate::contract::refusals::max_hold;
@@ -33,7 +36,7 @@ pub(crate) async fn extend<B: Backend>(
         caller: caller.id,
         keys: LockKeys::new(wanted.key, wanted.keys.clone()),
         holder: wanted.uuid,
-        change: LeaseChange::Add(wanted.extend_by_ms),
+        change: wanted.change,
         idempotency,
     });
     let extending = pin!(state.backend.decide_for(&caller.identity, action));
@@ -50,8 +53,8 @@ pub(crate) async fn extend<B: Backend>(
                 extended: true,
                 keys: wanted.keys,
                 message: (),
-                expires_in_ms,
-                no_expiry: false,
+                expires_in_ms: shown_ms(expires_in_ms),
+                no_expiry: expires_in_ms == NO_EXPIRY,
                 fencing_token,
                 waiting,
             };
@@ -86,8 +89,11 @@ pub(crate) async fn release<B: Backend>(
         keys: LockKeys::new(wanted.key, wanted.keys.clone()),
         holder: wanted.uuid,
         after_ms: wanted.after_ms,
+        // An outcome must not cost the release in a cluster that cannot record it yet.
+        outcome: wanted
+            .outcome
+            .filter(|_| state.cluster_version() >= CLUSTER_VERSION_3),
         idempotency,
-        outcome: None,
     };
     let backend = &state.backend;
     let identity = &caller.identity;

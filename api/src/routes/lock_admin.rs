@@ -51,10 +51,20 @@ impl Principal {
     /// proposed to Raft. The state machine checks the permission again. Also applies the licence's
     /// rate limit for forced changes, because each of them is written to the audit log.
     pub(super) fn may_force<B>(&self, state: &AppState<B>, key: &str) -> Result<(), Problem> {
+        self.may(state, Permission::Force, key)
+    }
+
+    /// Like [`Self::may_force`], for any permission.
+    pub(super) fn may<B>(
+        &self,
+        state: &AppState<B>,
+        permission: Permission,
+        key: &str,
+    ) -> Result<(), Problem> {
         let Self::Key(admitted) = self else {
             return Ok(());
         };
-        check_terms(&admitted.caller, Permission::Force, key)?;
+        check_terms(&admitted.caller, permission, key)?;
         state.audited_rate.check_forced(admitted.caller.licence)
     }
 }
@@ -144,7 +154,8 @@ pub(crate) async fn waiters<B: Backend>(
 /// repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
 /// extend or release, which returns 409 `force_released` with the reason, or at its session's next
 /// keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-/// with the `force` permission, or the admin token.
+/// with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
+/// left, the `hold` permission is enough.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/locks", operation_id = "forceReleaseLock", tag = "lock-admin",
     params(param::KeyQuery, param::ForceRelease),
@@ -160,7 +171,17 @@ pub(crate) async fn release<B: Backend>(
     Query(query): Query<ForceQuery>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    who.may_force(&state, resource.key.as_str())?;
+    // Only the state machine can tell whether the grant is one that `hold` may end.
+    let key = resource.key.as_str();
+    let permission = match &who {
+        Principal::Key(admitted)
+            if check_terms(&admitted.caller, Permission::Hold, key).is_ok() =>
+        {
+            Permission::Hold
+        }
+        _ => Permission::Force,
+    };
+    who.may(&state, permission, key)?;
     let bytes = if request.body().is_end_stream() || !request.headers().contains_key(CONTENT_TYPE) {
         Bytes::new()
     } else {

@@ -166,3 +166,12 @@ async fn a_node_invites_clients_while_it_leads_and_half_of_its_connections_are_f
     );
     assert!(!invites().await);
 }
+
+#[tokio::test]
+async fn an_accepted_release_keeps_its_outcome() {
+    let server = Server::upgraded().await;
+    let mut release = hold(&server, "a", 5_000).await;
+    release["outcome"] = json!("success");
+    assert_eq!(status(&server, RELEASE, &[PREFER], &release).await, 202);
+    assert!(server.fake.releases()[0].outcome.is_some());
+}

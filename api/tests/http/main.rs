@@ -13,13 +13,16 @@ mod documented;
 mod events;
 #[path = "../../../fuzz/src/batches.rs"]
 mod fuzzed_batches;
+mod job_outcomes;
 mod keys;
 mod lock_admin;
+mod long_locks;
 mod metrics;
 #[path = "../../../fuzz/src/nested_json.rs"]
 mod nested_json;
 mod openapi;
 mod outcomes;
+mod pools;
 mod read;
 mod regions;
 mod sessions;

@@ -171,6 +171,17 @@ async fn successful_responses_have_every_documented_property() {
             r#"{"key":"shared","uuid":"u","extendBy":1}"#,
             "ExtendResponse",
         ),
+        (
+            "POST /lock/acquire",
+            r#"{"anyOf":["k","z"],"uuid":"z","hold":true,"noExpiry":true}"#,
+            "AcquireResponse",
+        ),
+        (
+            "POST /lock/extend",
+            r#"{"key":"z","uuid":"z","noExpiry":true}"#,
+            "ExtendResponse",
+        ),
+        ("GET /v1/locks/z", "", "LockView"),
         ("GET /v1/locks/delayed", "", "LockView"),
         ("GET /v1/locks/several", "", "LockView"),
         (
@@ -237,7 +248,7 @@ async fn bounds_are_where_they_are_documented() {
         (
             "/lock/release",
             "ReleaseRequest",
-            json!({"key": "k", "uuid": "u"}),
+            json!({"key": "k", "uuid": "u", "outcome": "success"}),
         ),
         ("/v1/sessions", "SessionRequest", json!({"ttl": 1_000})),
         (
@@ -258,6 +269,15 @@ async fn bounds_are_where_they_are_documented() {
             if field == "key" && body[field].is_null() {
                 // One of the two is required.
                 body["keys"] = json!(["a", "b"]);
+            }
+            if name == "ExtendRequest" && matches!(field, "extendBy" | "lease") {
+                // Exactly one of the two is required.
+                let other = if field == "lease" {
+                    "extendBy"
+                } else {
+                    "lease"
+                };
+                body[other] = json!(body[field].is_null().then_some(1));
             }
             if field == "wait" {
                 body["retryAttempts"] = Value::Null;

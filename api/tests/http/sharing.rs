@@ -278,3 +278,15 @@ async fn reads_omit_the_keys_outside_the_prefix() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_busy_semaphore_is_described_by_its_permits() {
+    let server = Server::upgraded().await;
+    let body = r#"{"key":"s","limit":3,"permits":2,"wait":0}"#;
+    server.post("/lock/acquire", body).await;
+    let message = server.post("/lock/acquire", body).await.message();
+    assert!(
+        message.starts_with("the semaphore has too few of its 3 permits"),
+        "{message}"
+    );
+}

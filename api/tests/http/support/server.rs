@@ -58,7 +58,7 @@ impl Server {
         server
     }
 
-    /// Creates an API key of the tenant `acme` with every permission. Returns its secret.
+    /// Creates an API key of the tenant `acme` with every permission but `hold`. Returns its secret.
     pub(crate) async fn acme_key(&self, prefix: Option<&str>) -> String {
         let permissions = ["acquire", "read", "force"];
         let body =
@@ -68,6 +68,27 @@ impl Server {
             .as_str()
             .expect(&reply.body)
             .to_owned()
+    }
+
+    /// Creates an API key of the tenant `acme` with `hold`, but not `force`. Returns its secret.
+    pub(crate) async fn holding_key(&self) -> String {
+        let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["acquire", "read", "hold"] });
+        let reply = self.post("/api-key", body.to_string()).await;
+        reply.json()["apiKey"]
+            .as_str()
+            .expect(&reply.body)
+            .to_owned()
+    }
+
+    /// Sends an acquire, an extend or a release with the API key `bearer`.
+    pub(crate) async fn lock(&self, operation: &str, bearer: &str, body: Value) -> Reply {
+        self.call(
+            "POST",
+            &format!("/lock/{operation}"),
+            bearer,
+            Some(&body.to_string()),
+        )
+        .await
     }
 
     pub(crate) async fn with(answer: Answer, limits: Limits) -> Self {

@@ -1,0 +1,94 @@
+//! Leases above 24 h, and holds.
+
+use serde_json::json;
+
+use crate::support::script::API_KEY;
+use crate::support::server::Server;
+
+const DAY_MS: u64 = 86_400_000;
+
+#[tokio::test]
+async fn a_lease_without_expiry_is_shown_as_366_days() {
+    let server = Server::upgraded().await;
+    let key = server.holding_key().await;
+    let acquire = json!({"key": "a", "uuid": "u", "noExpiry": true});
+    let grant = server.lock("acquire", &key, acquire).await.json();
+    server.fake.advance(400 * DAY_MS);
+    let extend = json!({"key": "a", "uuid": "u", "extendBy": 5});
+    let extended = server.lock("extend", &key, extend).await.json();
+    let read = server.call("GET", "/v1/locks/a", &key, None).await.json();
+    let refused = server
+        .lock("acquire", &key, json!({"key": "a", "wait": 0}))
+        .await
+        .json();
+    for shown in [&grant, &extended, &read, &refused["holder"]] {
+        assert_eq!(shown["expiresIn"], 366 * DAY_MS, "{shown}");
+        assert_eq!(shown["noExpiry"], true, "{shown}");
+    }
+    let set = json!({"key": "a", "uuid": "u", "lease": 5});
+    let shortened = server.lock("extend", &key, set).await.json();
+    assert!(
+        shortened["expiresIn"] == 5 && shortened["noExpiry"].is_null(),
+        "{shortened}"
+    );
+}
+
+#[tokio::test]
+async fn a_long_lease_needs_the_permission() {
+    let server = Server::upgraded().await;
+    let key = server.acme_key(None).await;
+    server
+        .lock("acquire", &key, json!({"key": "a", "uuid": "u"}))
+        .await;
+    for (operation, body) in [
+        ("acquire", json!({"key": "b", "lease": DAY_MS + 1})),
+        ("acquire", json!({"key": "b", "hold": true})),
+        ("extend", json!({"key": "a", "uuid": "u", "noExpiry": true})),
+    ] {
+        let reply = server.lock(operation, &key, body).await;
+        assert!(
+            reply.status == 403 && reply.message().contains("`hold`"),
+            "{reply:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn conflicting_fields_are_both_named() {
+    let server = Server::upgraded().await;
+    let session = format!("evs_{:032}", 0);
+    for (operation, fields) in [
+        ("acquire", json!({"noExpiry": true, "lease": 1})),
+        ("acquire", json!({"noExpiry": true, "maxHold": 1})),
+        ("acquire", json!({"noExpiry": true, "session": session})),
+        ("acquire", json!({"noExpiry": true, "limit": 2})),
+        ("acquire", json!({"lease": DAY_MS + 1, "mode": "shared"})),
+        ("acquire", json!({"hold": true, "session": session})),
+        ("acquire", json!({"hold": true, "mode": "shared"})),
+        ("extend", json!({"extendBy": 1, "lease": 1})),
+        ("extend", json!({"extendBy": 1, "noExpiry": true})),
+    ] {
+        let mut body = fields.clone();
+        body["key"] = json!("a");
+        body["uuid"] = json!("u");
+        let reply = server.lock(operation, API_KEY, body).await;
+        let mut names = fields.as_object().unwrap().keys();
+        assert!(
+            reply.status == 400 && names.all(|name| reply.message().contains(name)),
+            "{reply:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn setting_a_lease_is_no_retry_of_adding_to_it() {
+    let server = Server::upgraded().await;
+    for (field, status) in [("extendBy", 200), ("lease", 422)] {
+        let body = json!({"key": "k", "uuid": "ann", field: 9});
+        let batch = json!([{"op": "extend", "body": body, "idempotencyKey": "i"}]);
+        assert_eq!(
+            server.post("/v1/batch", batch.to_string()).await.json()[0]["status"],
+            status
+        );
+    }
+}
