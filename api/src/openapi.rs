@@ -112,5 +112,6 @@ fn for_operator(path: &str, mut operation: Operation) -> (String, Operation) {
         .insert(0, RefOr::T(identity));
     let path = path.replace("/v1/locks", "/admin/locks/{identity}");
     let path = path.replace("/v1/waiters", "/admin/waiters/{identity}");
+    let path = path.replace("/v1/holds", "/admin/holds/{identity}");
     (path, operation)
 }

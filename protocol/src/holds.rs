@@ -1,4 +1,4 @@
-//! Holds that an operator places with the admin token.
+//! Holds that are placed without a client, by an operator or in the console.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ pub struct HoldRequest {
     )]
     pub reason: String,
     /// The owner label: 1 to 128 bytes of UTF-8 without control characters. The default is the name
-    /// of the admin token.
+    /// of the admin token, or the id of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, min_length = 1, max_length = 128, pattern = "^[^\\u0000-\\u001f\\u007f-\\u009f]+$"))]
     pub owner: Option<String>,

@@ -77,6 +77,8 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::Blockers>(),
         of::<protocol::DeadlocksPage>(),
         of::<protocol::ForceReleased>(),
+        of::<protocol::HoldRequest>(),
+        of::<protocol::Hold>(),
         of::<protocol::LimitRequest>(),
         of::<protocol::SemaphoreLimit>(),
         of::<protocol::LockEvent>(),

@@ -178,7 +178,7 @@ fn config(wanted: &AcquireBody) -> Config {
 
 /// Generates a holder uuid: a `UUIDv7` with 74 random bits. `Uuid::now_v7` would be guessable: 42
 /// of its bits come from a counter, and clients can see that counter in their request ids.
-fn new_holder() -> Holder {
+pub(crate) fn new_holder() -> Holder {
     Holder::uuid(Uuid::new_v7(Timestamp::now(NoContext)).into_bytes())
 }
 

@@ -122,20 +122,29 @@ impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetLock {
         head: &mut Parts,
         state: &Arc<AppState<B>>,
     ) -> Result<Self, Problem> {
+        let TargetTenant(who, identity) = TargetTenant::from_request_parts(head, state).await?;
+        let key = key_in_query(head)?;
+        Ok(Self(who, Resource { identity, key }))
+    }
+}
+
+/// The caller and the tenant of a route under `/v1` (API key) or `/admin` (admin token).
+pub(crate) struct TargetTenant(pub(crate) Principal, pub(crate) IdentityId);
+
+impl<B: Backend> FromRequestParts<Arc<AppState<B>>> for TargetTenant {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        head: &mut Parts,
+        state: &Arc<AppState<B>>,
+    ) -> Result<Self, Problem> {
         if !head.uri.path().starts_with("/admin/") {
             let Reader(admitted) = Reader::from_request_parts(head, state).await?;
-            let resource = Resource {
-                identity: admitted.caller.identity.clone(),
-                key: key_in_query(head)?,
-            };
-            return Ok(Self(Principal::Key(Box::new(admitted)), resource));
+            let identity = admitted.caller.identity.clone();
+            return Ok(Self(Principal::Key(Box::new(admitted)), identity));
         }
         let Operator(name) = Operator::from_request_parts(head, state).await?;
-        let resource = Resource {
-            identity: identity_in_path(head)?,
-            key: key_in_query(head)?,
-        };
-        Ok(Self(Principal::Operator(name), resource))
+        Ok(Self(Principal::Operator(name), identity_in_path(head)?))
     }
 }
 

@@ -75,7 +75,7 @@ pub(crate) enum Actor {
 }
 
 impl Actor {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         match self {
             Self::AdminToken(name) => name.to_string(),
             Self::Licence(licence) => licence_id(*licence),

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::support::script::API_KEY;
-use crate::support::server::Server;
+use crate::support::server::{ADMIN_TOKEN, Server};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -91,4 +91,48 @@ async fn setting_a_lease_is_no_retry_of_adding_to_it() {
             status
         );
     }
+}
+
+#[tokio::test]
+async fn a_hold_explains_itself_and_a_colleague_ends_it() {
+    let server = Server::upgraded().await;
+    let hold = Some(r#"{"key":"deploy","reason":"freeze","owner":"ann"}"#);
+    let plain = server.acme_key(None).await;
+    assert_eq!(
+        server.call("POST", "/v1/holds", &plain, hold).await.status,
+        403
+    );
+    let refused = server.admin("POST", "/admin/holds/acme", hold).await;
+    assert!(
+        refused.status == 403 && refused.message().contains("keys create"),
+        "{refused:?}"
+    );
+
+    let (key, colleague) = (server.holding_key().await, server.holding_key().await);
+    let end = async |token: &serde_json::Value| {
+        let path = format!("/v1/locks?key=deploy&fencingToken={token}");
+        server.call("DELETE", &path, &colleague, None).await.status
+    };
+    let deploy = json!({"key": "deploy", "wait": 0});
+    for (path, bearer) in [("/admin/holds/acme", ADMIN_TOKEN), ("/v1/holds", &key)] {
+        let held = server.call("POST", path, bearer, hold).await.json();
+        assert_eq!(held["noExpiry"], true, "{held}");
+        assert_eq!(
+            server.fake.audited().pop().unwrap().entry.action.as_str(),
+            "hold"
+        );
+        for refused in [
+            server.call("POST", path, bearer, hold).await,
+            server.lock("acquire", &plain, deploy.clone()).await,
+        ] {
+            assert!(
+                refused.message().ends_with("(held by ann: freeze)"),
+                "{refused:?}"
+            );
+        }
+        assert_eq!(end(&held["fencingToken"]).await, 200);
+    }
+    assert_eq!(server.fake.ends().abandoned, 0);
+    let ordinary = server.lock("acquire", &plain, deploy).await.json();
+    assert_eq!(end(&ordinary["fencingToken"]).await, 403);
 }
