@@ -98,6 +98,7 @@ documented_routes! {
     "/admin/licences" => get(licences::list), post(licences::create);
     "/admin/licences/{id}" =>
         get(licences::show), patch(licences::update), delete(licences::revoke);
+    "/admin/licences/{id}/keys" => post(keys::issue);
     "/admin/licences/{id}/keys/{key}" => delete(licences::delete_key);
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>

@@ -6,8 +6,8 @@ use evermind_lock::licence::{ApiKeyView, LicenceStatus, LicenceView, Period, Usa
 use evermind_lock::limits::ALLOWANCE_MAX;
 use evermind_lock::names::{IdentityId, Key, KeyName, LicenceName, NameError};
 use evermind_protocol::{
-    self as protocol, ApiKeyInfo, ApiKeyRequest, CreateLicenceRequest, LicenceInfo, PastUsage,
-    UpdateLicenceRequest, UsageInfo,
+    self as protocol, ApiKeyInfo, ApiKeyRequest, CreateLicenceRequest, IssueApiKeyRequest,
+    LicenceInfo, PastUsage, UpdateLicenceRequest, UsageInfo,
 };
 
 use super::dates::{self, DATE_FORMS};
@@ -35,6 +35,28 @@ pub(crate) fn check_secret(name: &str, text: &str) -> Result<(), Problem> {
 /// Validates a request for an API key. `now_ms` is this node's wall clock, in ms since 1970.
 pub(crate) fn key_terms(request: &ApiKeyRequest, now_ms: u64) -> Result<KeyTerms, Problem> {
     check_secret("licenceKey", &request.licence_key)?;
+    let ApiKeyRequest {
+        name,
+        expires,
+        prefix,
+        permissions,
+        soft_fail,
+        ..
+    } = request.clone();
+    issued_terms(
+        &IssueApiKeyRequest {
+            name,
+            expires,
+            prefix,
+            permissions,
+            soft_fail,
+        },
+        now_ms,
+    )
+}
+
+/// Like [`key_terms`], for the request of an operator.
+pub(crate) fn issued_terms(request: &IssueApiKeyRequest, now_ms: u64) -> Result<KeyTerms, Problem> {
     let words = request.permissions.as_deref();
     Ok(KeyTerms {
         name: optional_name("name", request.name.as_deref(), KeyName::new)?,

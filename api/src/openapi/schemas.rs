@@ -102,6 +102,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::Liveness>(),
         of::<protocol::Readiness>(),
         of::<protocol::ApiKeyRequest>(),
+        of::<protocol::IssueApiKeyRequest>(),
         of::<protocol::NewApiKey>(),
         of::<protocol::DeleteApiKeyRequest>(),
         of::<protocol::CreateLicenceRequest>(),

@@ -129,7 +129,8 @@ impl Record {
                 .with_any("name", update.name.as_ref().map(quoted)),
             Action::CreateApiKey {
                 terms: Some(terms), ..
-            } => {
+            }
+            | Action::IssueApiKey { terms, .. } => {
                 let allowed = permission_words(terms.permissions);
                 record
                     .with("expires", &date(terms.expires_ms))

@@ -1,5 +1,5 @@
 //! `GET`, `POST` and `DELETE /api-key`: a team lists, creates and deletes its own API keys with its
-//! licence key.
+//! licence key. `/admin/licences/{id}/keys`: the operator creates one with the admin token.
 
 use std::sync::Arc;
 
@@ -9,19 +9,22 @@ use axum::extract::State;
 use evermind_lock::command::{Action, KeyHash, LicenceId};
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
-use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, NewApiKey};
+use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, IssueApiKeyRequest, NewApiKey};
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Actor, Record, Sender};
 use super::licences;
 use crate::backend::Backend;
-use crate::contract::accounts::{check_secret, key_terms, licence_info};
+use crate::contract::accounts::{check_secret, issued_terms, key_terms, licence_info};
 use crate::contract::decode;
 use crate::contract::encode::json;
-use crate::contract::ids::key_id;
+use crate::contract::ids::{key_id, licence_id};
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{Secret, SecretKind, hash};
 use crate::request::connection::ClientConnection;
+use crate::request::extract::{LicencePath, Operator};
+#[cfg(test)]
+use crate::request::parameters as param;
 use crate::request::state::AppState;
 use crate::request::{auth, body, respond};
 
@@ -56,19 +59,61 @@ pub(crate) async fn create<B: Backend>(
             hash,
             terms,
         };
-        let reply = move |outcome| match outcome {
-            Outcome::ApiKeyCreated(id) => Ok(json(&NewApiKey {
-                api_key: secret.text().to_owned(),
-                id: key_id(id),
-            })),
-            other => Err(other),
-        };
         let record = Record::new(sender, Actor::Licence(id), &action);
-        record.decide(&state, action, reply).await
+        record.decide(&state, action, show_secret(secret)).await
     };
     created
         .await
         .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
+}
+
+/// Create an API key of a licence
+///
+/// Needs no licence key, so it also works for a built-in licence. Each request creates a new key,
+/// which is shown only in this response. Requires cluster version 3.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/admin/licences/{id}/keys", operation_id = "createLicenceApiKey",
+    params(param::LicenceId),
+    request_body(content = ref("#/components/schemas/IssueApiKeyRequest")),
+    responses((status = 200, description = "The new API key",
+        body = ref("#/components/schemas/ApiKeyResponse"))),
+    extensions(("x-errors" = json!("LicenceNotFound LicenceInactive LimitReached ClusterConflict
+        Internal OutcomeUnknown"))),
+))]
+pub(crate) async fn issue<B: Backend>(
+    operator: Operator,
+    sender: Sender,
+    State(state): State<Arc<AppState<B>>>,
+    LicencePath(licence): LicencePath,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = body::take(request, state.limits.body_timeout).await?;
+    let wanted: IssueApiKeyRequest = decode::body(&bytes)?;
+    let created = async {
+        let terms = issued_terms(&wanted, state.wall_ms())?;
+        let secret = Secret::new(SecretKind::ApiKey)?;
+        let action = Action::IssueApiKey {
+            licence,
+            hash: secret.hash(),
+            terms: (!terms.is_unlimited()).then_some(terms),
+        };
+        let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
+        let record = record.with("licence", &licence_id(licence));
+        record.decide(&state, action, show_secret(secret)).await
+    };
+    created
+        .await
+        .map_err(|problem: Problem| problem.soften(wanted.soft_fail))
+}
+
+fn show_secret(secret: Secret) -> impl FnOnce(Outcome) -> Result<Response<Body>, Outcome> {
+    move |outcome| match outcome {
+        Outcome::ApiKeyCreated(id) => Ok(json(&NewApiKey {
+            api_key: secret.text().to_owned(),
+            id: key_id(id),
+        })),
+        other => Err(other),
+    }
 }
 
 /// Show a licence and its API keys

@@ -241,3 +241,29 @@ async fn an_empty_key_is_reported_as_missing() {
         "{reply:?}"
     );
 }
+
+#[tokio::test]
+async fn an_operator_creates_a_key_of_the_built_in_licence() {
+    let server = Server::upgraded().await;
+    let (path, body) = ("/admin/licences/lic_1/keys", Some(r#"{"prefix":"k"}"#));
+    let created = server.admin("POST", path, body).await.json();
+    let key = created["apiKey"].as_str().unwrap();
+    assert_eq!(
+        server.call("GET", "/v1/locks/k", key, None).await.status,
+        200
+    );
+    assert_eq!(
+        server.call("GET", "/v1/locks/x", key, None).await.status,
+        403
+    );
+    assert_eq!(server.call("POST", path, key, body).await.status, 401);
+    let details = server.fake.audited().remove(0).entry.details.to_string();
+    assert!(
+        details.ends_with(r#"prefix="k" licence=lic_1"#),
+        "{details}"
+    );
+    let unknown = server
+        .admin("POST", "/admin/licences/lic_99/keys", body)
+        .await;
+    assert_eq!(unknown.error(), (404, "licence_not_found"));
+}
