@@ -14,6 +14,7 @@ pub(crate) mod keys;
 pub(crate) mod licences;
 pub(crate) mod lock_admin;
 pub(crate) mod locks;
+mod long_locks;
 pub(crate) mod metrics;
 pub(crate) mod pages;
 pub(crate) mod read;

@@ -105,6 +105,7 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::IssueApiKeyRequest>(),
         of::<protocol::NewApiKey>(),
         of::<protocol::DeleteApiKeyRequest>(),
+        of::<protocol::DeletedApiKey>(),
         of::<protocol::CreateLicenceRequest>(),
         of::<protocol::UpdateLicenceRequest>(),
         of::<protocol::NewLicenceKey>(),

@@ -13,7 +13,7 @@ use evermind_protocol::{ApiKeyRequest, Code, DeleteApiKeyRequest, IssueApiKeyReq
 use http::{HeaderMap, Request, Response};
 
 use super::audit::{Actor, Record, Sender};
-use super::licences;
+use super::{licences, long_locks};
 use crate::backend::Backend;
 use crate::contract::accounts::{check_secret, issued_terms, key_terms, licence_info};
 use crate::contract::decode;
@@ -95,7 +95,7 @@ pub(crate) async fn issue<B: Backend>(
         let action = Action::IssueApiKey {
             licence,
             hash: secret.hash(),
-            terms: (!terms.is_unlimited()).then_some(terms),
+            terms,
         };
         let record = Record::new(sender, Actor::AdminToken(operator.0), &action);
         let record = record.with("licence", &licence_id(licence));
@@ -150,7 +150,9 @@ pub(crate) async fn list<B: Backend>(
 #[cfg_attr(test, utoipa::path(
     delete, path = "/api-key", operation_id = "deleteApiKey", tag = "keys",
     request_body(content = ref("#/components/schemas/DeleteApiKeyRequest")),
-    responses((status = 204, description = "The API key is deleted")),
+    responses((status = 204, description = "The API key is deleted"),
+        (status = 200, description = "The API key is deleted, and its long locks stay held",
+        body = ref("#/components/schemas/DeletedApiKey"))),
     extensions(("x-errors" = json!("LicenceUnknown LicenceInactive RateLimited NoLeader Stopping
         ApiKeyNotFound OutcomeUnknown"))),
 ))]
@@ -170,13 +172,18 @@ pub(crate) async fn delete<B: Backend>(
         }
         let (id, licence) = find_licence(&state, &connection, &wanted.licence_key).await?;
         let hash = hash(wanted.api_key.as_bytes());
-        // Only for the audit log: after the deletion, the key's id can no longer be looked up.
+        // After the deletion, the key's id can no longer be looked up.
         let found = auth::find_key(&state, &state.unknown_api_keys, hash, LockTable::api_key);
         let found = respond::read(state.limits.answer_margin, found).await?;
+        let key = found.map(|found| found.id);
         let action = Action::DeleteApiKey { licence, hash };
         let record = Record::new(sender, Actor::Licence(id), &action);
-        let record = record.with_any("api_key", found.map(|found| key_id(found.id)));
-        record.decide(&state, action, respond::done).await
+        let record = record.with_any("api_key", key.map(key_id));
+        let deleted = record.decide(&state, action, respond::done).await?;
+        Ok(match key {
+            Some(key) => long_locks::report(&state, id, key, deleted).await,
+            None => deleted,
+        })
     };
     deleted
         .await

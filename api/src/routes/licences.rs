@@ -15,6 +15,7 @@ use evermind_raft::api::Consistency::Linearizable;
 use http::{Request, Response, StatusCode};
 
 use super::audit::{Actor, Record, Sender, change, quoted};
+use super::long_locks;
 use crate::backend::Backend;
 use crate::contract::accounts::{licence_info, licence_update, new_licence, usage_info};
 use crate::contract::dates;
@@ -230,7 +231,9 @@ pub(crate) async fn revoke<B: Backend>(
 #[cfg_attr(test, utoipa::path(
     delete, path = "/admin/licences/{id}/keys/{key}", operation_id = "deleteLicenceApiKey",
     params(param::LicenceId, param::ApiKeyId),
-    responses((status = 204, description = "The API key is deleted")),
+    responses((status = 204, description = "The API key is deleted"),
+        (status = 200, description = "The API key is deleted, and its long locks stay held",
+        body = ref("#/components/schemas/DeletedApiKey"))),
     extensions(("x-errors" = json!("LicenceNotFound ApiKeyNotFound OutcomeUnknown"))),
 ))]
 pub(crate) async fn delete_key<B: Backend>(
@@ -240,10 +243,7 @@ pub(crate) async fn delete_key<B: Backend>(
     LicencePath(licence): LicencePath,
     ApiKeyPath(key): ApiKeyPath,
 ) -> Result<Response<Body>, Problem> {
-    change(
-        &state,
-        (operator, sender),
-        Action::DeleteApiKeyById { licence, key },
-    )
-    .await
+    let action = Action::DeleteApiKeyById { licence, key };
+    let deleted = change(&state, (operator, sender), action).await?;
+    Ok(long_locks::report(&state, licence, key, deleted).await)
 }

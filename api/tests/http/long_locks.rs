@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::script::API_KEY;
+use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::{ADMIN_TOKEN, Server};
 
 const DAY_MS: u64 = 86_400_000;
@@ -135,4 +135,37 @@ async fn a_hold_explains_itself_and_a_colleague_ends_it() {
     assert_eq!(server.fake.ends().abandoned, 0);
     let ordinary = server.lock("acquire", &plain, deploy).await.json();
     assert_eq!(end(&ordinary["fencingToken"]).await, 403);
+}
+
+#[tokio::test]
+async fn deleting_a_key_lists_its_own_long_locks() {
+    let server = Server::upgraded().await;
+    for (name, count) in [("many", 101), ("one", 1), ("none", 0)] {
+        let key = server.holding_key().await;
+        server
+            .lock("acquire", &key, json!({"key": name, "lease": DAY_MS}))
+            .await;
+        for number in 0..count {
+            let long = json!({"key": format!("{name}/{number}"), "lease": 2 * DAY_MS});
+            server.lock("acquire", &key, long).await;
+        }
+        let body = json!({"licenceKey": LICENCE_KEY, "apiKey": key}).to_string();
+        let reply = match name {
+            "many" => {
+                server
+                    .admin("DELETE", "/admin/licences/lic_4/keys/key_3", None)
+                    .await
+            }
+            _ => server.call("DELETE", "/api-key", "", Some(&body)).await,
+        };
+        if count == 0 {
+            assert_eq!(reply.status, 204);
+        } else {
+            assert_eq!(
+                reply.json()["longLocks"].as_array().unwrap().len(),
+                count.min(100)
+            );
+            assert_eq!(reply.json()["complete"], count <= 100);
+        }
+    }
 }

@@ -1,0 +1,81 @@
+//! Lists the long locks of a deleted API key, which no client may be left to release.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
+use evermind_lock::command::{KeyId, LicenceId};
+use evermind_lock::limits::LEASE_MS_MAX;
+use evermind_lock::names::IdentityId;
+use evermind_lock::view::{LockView, PageSize};
+use evermind_protocol::DeletedApiKey;
+use evermind_raft::api::Consistency::Stale;
+use http::Response;
+
+use crate::backend::Backend;
+use crate::contract::encode::json;
+use crate::contract::lock_replies::lock_info;
+use crate::contract::query::PAGE_MAX;
+use crate::request::state::AppState;
+use crate::request::timeout::poll_or_timeout;
+
+const LISTED_MAX: usize = 100;
+/// Bounds the search in a large tenant, so that the client does not time out.
+const SEARCH_MAX: Duration = Duration::from_secs(2);
+
+/// Replaces the response `deleted` by a list of the key's long locks, unless it surely has none.
+/// Never fails, because the key is already deleted.
+pub(super) async fn report<B: Backend>(
+    state: &AppState<B>,
+    licence: LicenceId,
+    key: KeyId,
+    deleted: Response<Body>,
+) -> Response<Body> {
+    let licence = state.find_local(|table| table.licence(licence, 0));
+    let Some(licence) = licence.filter(|_| state.cluster_version() >= CLUSTER_VERSION_3) else {
+        return deleted;
+    };
+    let mut locks = Vec::new();
+    let searching = search(state, &licence.identity, key, &mut locks);
+    let complete = poll_or_timeout(SEARCH_MAX, searching).await == Some(true);
+    if complete && locks.is_empty() {
+        return deleted;
+    }
+    let listed = locks.iter().take(LISTED_MAX);
+    let long_locks = listed.map(|lock| lock_info(lock, "")).collect();
+    let mut response = json(&DeletedApiKey {
+        long_locks,
+        complete,
+    });
+    response
+        .headers_mut()
+        .extend(deleted.into_parts().0.headers);
+    response
+}
+
+/// Adds the long locks of `key` to `found`. Returns `false` if the list is incomplete or too long.
+async fn search<B: Backend>(
+    state: &AppState<B>,
+    identity: &IdentityId,
+    key: KeyId,
+    found: &mut Vec<LockView>,
+) -> bool {
+    let size = PageSize::listing(PAGE_MAX);
+    let mut after = None;
+    // This node has applied the deletion, so its table has every grant of the key.
+    while let Ok((page, _)) = state
+        .backend
+        .list(Stale, identity, "", after.as_ref(), size)
+        .await
+    {
+        found.extend(page.locks.into_iter().filter(|lock| {
+            let grant = lock.oldest();
+            grant.api_key == Some(key) && grant.expires_in_ms > LEASE_MS_MAX
+        }));
+        after = page.next_after;
+        if after.is_none() || found.len() > LISTED_MAX {
+            return found.len() <= LISTED_MAX;
+        }
+    }
+    false
+}
