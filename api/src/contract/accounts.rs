@@ -165,13 +165,17 @@ pub(crate) fn licence_info(view: &LicenceView, keys: Option<&[ApiKeyView]>) -> L
         expires: view.expires_ms.and_then(dates::format),
         revoked: view.revoked_ms.and_then(dates::format),
         api_keys: view.api_keys as u64,
-        keys: keys.map(|keys| keys.iter().map(key_info).collect()),
+        keys: keys.map(|keys| {
+            keys.iter()
+                .map(|key| key_info(key, view.is_built_in))
+                .collect()
+        }),
     }
 }
 
-fn key_info(key: &ApiKeyView) -> ApiKeyInfo {
+fn key_info(key: &ApiKeyView, is_built_in: bool) -> ApiKeyInfo {
     let terms = key.terms.as_ref();
-    let permissions = terms.map_or(Permissions::DEFAULT, |terms| terms.permissions);
+    let permissions = key_permissions(terms, is_built_in);
     ApiKeyInfo {
         id: key_id(key.id),
         created: dates::format(key.created_ms),
@@ -212,6 +216,15 @@ fn forecast(usage: &Usage, created_ms: u64, now_ms: u64) -> Option<u64> {
             .used
             .saturating_add(u64::try_from(more).unwrap_or(u64::MAX)),
     )
+}
+
+/// Returns the permissions of an API key. `is_built_in` describes its licence.
+pub(crate) fn key_permissions(terms: Option<&KeyTerms>, is_built_in: bool) -> Permissions {
+    match terms {
+        Some(terms) => terms.permissions,
+        None if is_built_in => Permissions::CONFIGURED,
+        None => Permissions::DEFAULT,
+    }
 }
 
 pub(crate) fn permission_words(permissions: Permissions) -> impl Iterator<Item = &'static str> {

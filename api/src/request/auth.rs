@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use evermind_admission::{Permit, Pool, Usage};
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
+use evermind_lock::key_terms::Permissions;
 use evermind_lock::licence::FoundKey;
 use evermind_lock::names::Key;
 use evermind_lock::outcome::Refusal;
@@ -24,6 +25,7 @@ use crate::admission::Purpose;
 use crate::admission::rate_limit::AddressRate;
 use crate::admission::unknown_keys::UnknownKeys;
 use crate::backend::Backend;
+use crate::contract::accounts::key_permissions;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
@@ -183,6 +185,14 @@ pub(crate) fn prefix_of(caller: &FoundKey) -> &str {
         .as_ref()
         .and_then(|terms| terms.prefix.as_ref());
     prefix.map_or("", Key::as_str)
+}
+
+pub(crate) fn permissions_of<B: Backend>(state: &AppState<B>, caller: &FoundKey) -> Permissions {
+    let licence = state.find_local(|table| table.licence(caller.licence, 0));
+    key_permissions(
+        caller.terms.as_ref(),
+        licence.is_some_and(|licence| licence.is_built_in),
+    )
 }
 
 /// Checks the admin token of a request, and returns its name.

@@ -8,7 +8,6 @@ use axum::body::Body;
 use axum::extract::State;
 use data_encoding::HEXLOWER;
 use evermind_lock::command::Action;
-use evermind_lock::key_terms::Permissions;
 use evermind_lock::names::IdentityId;
 use evermind_protocol::{Code, ConsoleTicket};
 use evermind_raft::api::NodeError;
@@ -23,7 +22,7 @@ use crate::contract::accounts::permission_words;
 use crate::contract::encode::json;
 use crate::contract::fields::Fields;
 use crate::contract::problem::Problem;
-use crate::request::auth::{authenticate, authenticate_operator, bearer};
+use crate::request::auth::{authenticate, authenticate_operator, bearer, permissions_of};
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
@@ -80,7 +79,7 @@ async fn visitor<B: Backend>(
     let key = admitted?.admitted()?.caller;
     let terms = key.terms.as_ref();
     let prefix = terms.and_then(|terms| terms.prefix.as_ref());
-    let permissions = terms.map_or(Permissions::DEFAULT, |terms| terms.permissions);
+    let permissions = permissions_of(state, &key);
     Ok(Visitor {
         operator: None,
         identity: Some(key.identity.to_string()),

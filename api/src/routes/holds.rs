@@ -118,9 +118,12 @@ async fn find_api_key<B: Backend>(
         let found = licences
             .iter()
             .filter(|licence| licence.identity == *identity && licence.status.is_active())
-            .filter_map(|licence| state.find_local(|table| Some(table.api_keys_of(licence.id))))
-            .flatten()
-            .find(|key| key.terms.as_ref().is_some_and(may_hold));
+            .find_map(|licence| {
+                let keys = state.find_local(|table| Some(table.api_keys_of(licence.id)))?;
+                // See `Permissions::CONFIGURED`.
+                keys.into_iter()
+                    .find(|key| key.terms.as_ref().map_or(licence.is_built_in, may_hold))
+            });
         if let Some(found) = found {
             return Ok(found.id);
         }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
 use bytes::Bytes;
+use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::limits::PERMITS_MAX;
 use evermind_lock::names::{Owner, Resource};
-use evermind_lock::outcome::Outcome;
+use evermind_lock::outcome::{Missing, Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_lock::view::PageSize;
 use evermind_protocol::{ForceReleased, LimitRequest, SemaphoreLimit};
@@ -24,7 +25,7 @@ use crate::contract::encode::{json, json_bytes, ok};
 use crate::contract::lock_replies::{lock_info, locks_page, waiters_page};
 use crate::contract::problem::Problem;
 use crate::contract::query::{ForceQuery, LocksQuery, WaitersQuery};
-use crate::request::auth::prefix_of;
+use crate::request::auth::{permissions_of, prefix_of};
 use crate::request::extract::{IdentityPath, Operator, Principal, Query, TargetLock, TicketPath};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -47,15 +48,26 @@ impl Principal {
         }
     }
 
+    fn may_hold<B: Backend>(&self, state: &AppState<B>) -> bool {
+        match self {
+            Self::Key(admitted) => permissions_of(state, &admitted.caller).allow(Permission::Hold),
+            Self::Operator(_) => true,
+        }
+    }
+
     /// Checks that the caller has the `force` permission for the lock `key`, before the change is
     /// proposed to Raft. The state machine checks the permission again. Also applies the licence's
     /// rate limit for forced changes, because each of them is written to the audit log.
-    pub(super) fn may_force<B>(&self, state: &AppState<B>, key: &str) -> Result<(), Problem> {
+    pub(super) fn may_force<B: Backend>(
+        &self,
+        state: &AppState<B>,
+        key: &str,
+    ) -> Result<(), Problem> {
         self.may(state, Permission::Force, key)
     }
 
     /// Like [`Self::may_force`], for any permission.
-    pub(super) fn may<B>(
+    pub(super) fn may<B: Backend>(
         &self,
         state: &AppState<B>,
         permission: Permission,
@@ -64,6 +76,9 @@ impl Principal {
         let Self::Key(admitted) = self else {
             return Ok(());
         };
+        if permission == Permission::Hold && !self.may_hold(state) {
+            return Err(Refusal::Forbidden(Missing::Hold).into());
+        }
         check_terms(&admitted.caller, permission, key)?;
         state.audited_rate.check_forced(admitted.caller.licence)
     }
@@ -172,16 +187,12 @@ pub(crate) async fn release<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     // Only the state machine can tell whether the grant is one that `hold` may end.
-    let key = resource.key.as_str();
-    let permission = match &who {
-        Principal::Key(admitted)
-            if check_terms(&admitted.caller, Permission::Hold, key).is_ok() =>
-        {
-            Permission::Hold
-        }
-        _ => Permission::Force,
+    let permission = if state.cluster_version() >= CLUSTER_VERSION_3 && who.may_hold(&state) {
+        Permission::Hold
+    } else {
+        Permission::Force
     };
-    who.may(&state, permission, key)?;
+    who.may(&state, permission, resource.key.as_str())?;
     let bytes = if request.body().is_end_stream() || !request.headers().contains_key(CONTENT_TYPE) {
         Bytes::new()
     } else {

@@ -169,3 +169,39 @@ async fn deleting_a_key_lists_its_own_long_locks() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_first_api_key_may_hold_but_an_issued_one_may_not() {
+    let server = Server::upgraded().await;
+    let hold = Some(r#"{"key":"a","reason":"r","lease":5}"#);
+    let held = server
+        .admin("POST", "/admin/holds/tests", hold)
+        .await
+        .json();
+    let path = format!("/v1/locks?key=a&fencingToken={}", held["fencingToken"]);
+    assert_eq!(
+        server.call("DELETE", &path, API_KEY, None).await.status,
+        200
+    );
+    let issued = server
+        .admin("POST", "/admin/licences/lic_1/keys", Some("{}"))
+        .await
+        .json();
+    let issued = issued["apiKey"].as_str().unwrap();
+    let refused = server
+        .lock("acquire", issued, json!({"key": "a", "hold": true}))
+        .await;
+    assert_eq!(refused.status, 403);
+    let licence = server
+        .admin("GET", "/admin/licences/lic_1", None)
+        .await
+        .json();
+    assert_eq!(
+        licence["keys"][0]["permissions"],
+        json!(["acquire", "read", "hold"])
+    );
+    assert_eq!(
+        licence["keys"][1]["permissions"],
+        json!(["acquire", "read"])
+    );
+}
