@@ -71,6 +71,10 @@ pub fn is_confident(lock: &LockSummary) -> bool {
 /// Returns advice for a lock, most important first. Below [`SAMPLES_MIN`] acquires, only a lock
 /// whose leases mostly expire gets advice.
 pub fn advise(lock: &LockSummary) -> Vec<Advice> {
+    // A hold refuses clients, and expires, on purpose.
+    if lock.was_frozen {
+        return Vec::new();
+    }
     let counts = &lock.counts;
     let acquires = u64::from(counts.grants) + u64::from(counts.refused);
     if acquires < SAMPLES_MIN {
@@ -146,7 +150,7 @@ fn window(lock: &LockSummary) -> Option<Advice> {
         Some(p99_ms) => round_up(p99_ms * 6 / 5),
         None => window_ms * 2,
     };
-    let enough_ms = enough_ms.min(if lock.asked.is_several {
+    let enough_ms = enough_ms.min(if lock.asked.is_several && !lock.asked.is_pool {
         SEVERAL_WINDOW_MS_MAX
     } else {
         WINDOW_MS_MAX
@@ -179,6 +183,7 @@ mod tests {
             },
             reach_ms: 1_000_000,
             failover_ms: 1_000,
+            was_frozen: false,
             asked: AcquireParams {
                 since_ms: 0,
                 lease_ms: 10_000,

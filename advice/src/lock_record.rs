@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use evermind_lock::limits::LEASE_MS_MAX;
 #[cfg(test)]
 use evermind_lock::limits::{IDENTITY_BYTES_MAX, KEY_BYTES_MAX};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
@@ -40,6 +41,8 @@ pub(super) struct LockRecord {
     expired: VecDeque<Open>,
     busy_since_ms: u64,
     queue: u32,
+    /// The end of the last hold or long lock; `u64::MAX` while it lasts.
+    pub(super) frozen_until_ms: Option<u64>,
     pub(super) arrivals: Option<Box<Arrivals>>,
 }
 
@@ -55,6 +58,7 @@ impl LockRecord {
             expired: VecDeque::new(),
             busy_since_ms: at_ms,
             queue: 0,
+            frozen_until_ms: None,
             arrivals: None,
         }
     }
@@ -112,6 +116,9 @@ impl LockRecord {
                 }
                 self.current.waits.add(waited_ms);
                 self.asked = asked;
+                if asked.is_hold || u64::from(asked.lease_ms) > LEASE_MS_MAX {
+                    self.frozen_until_ms = Some(u64::MAX);
+                }
                 self.open(token, now_ms, asked);
             }
             LockChange::Released(token) => self.close(token, now_ms, ArrivalEnd::Released),
@@ -122,6 +129,10 @@ impl LockRecord {
             LockChange::ForceReleased(token) => {
                 counts.forced += 1;
                 self.close(token, now_ms, ArrivalEnd::ReleasedOtherwise);
+            }
+            // The request counts at the member that it got.
+            LockChange::WaitEnded(_, WaitEnd::OtherMember) => {
+                self.queue = self.queue.saturating_sub(1);
             }
             LockChange::WaitEnded(_, why) => {
                 self.queue = self.queue.saturating_sub(1);
@@ -183,6 +194,7 @@ impl LockRecord {
     }
 
     fn close(&mut self, fencing_token: u64, now_ms: u64, end: ArrivalEnd) {
+        self.frozen_until_ms = self.frozen_until_ms.map(|until_ms| until_ms.min(now_ms));
         let mut open = self.open.iter();
         let Some(place) = open.position(|open| open.fencing_token == fencing_token) else {
             return;

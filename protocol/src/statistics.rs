@@ -41,7 +41,7 @@ pub struct KeyStatistics {
     pub longest_queue: u32,
     /// The percentage of time for which the lock was held.
     pub busy: u64,
-    /// The lease of the latest acquire, in ms. 0 if it used a session.
+    /// The lease of the latest acquire, in ms, shown as at most 2^32 - 1. 0 if it used a session.
     pub lease: u32,
     /// The maximum wait of the latest acquire, in ms.
     pub window: u32,

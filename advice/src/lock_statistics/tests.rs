@@ -91,6 +91,57 @@ fn a_lock_is_known_by_what_its_clients_did() {
 }
 
 #[test]
+fn a_waiter_that_got_another_member_did_not_give_up() {
+    let known = &mut LockStatistics::new(0);
+    for ticket in 0..2 {
+        happens(known, 0, 0, LockChange::Queued(ticket));
+        happens(
+            known,
+            0,
+            0,
+            LockChange::WaitEnded(ticket, WaitEnd::OtherMember),
+        );
+    }
+    let lock = summary(known, 0);
+    assert_eq!(
+        (
+            lock.counts.gave_up,
+            lock.waits.count,
+            lock.counts.longest_queue
+        ),
+        (0, 0, 1)
+    );
+}
+
+#[test]
+fn refusals_during_a_hold_give_no_advice() {
+    let known = &mut LockStatistics::new(0);
+    known.note(&LockEvent {
+        resource: resource("a", "k"),
+        change: LockChange::Granted(1, None),
+        at_ms: 0,
+        held_ms: None,
+        details: None,
+        asked: AcquireParams {
+            is_hold: true,
+            ..AcquireParams::default()
+        },
+        outcome: None,
+    });
+    let is_advised = |known: &mut LockStatistics, at_ms| {
+        let refused = LockChange::WaitEnded(1, WaitEnd::Refused(HeldReason::WindowPassed));
+        for _ in 0..200 {
+            happens(known, at_ms, at_ms - 5_000, refused);
+        }
+        !super::advise(&summary(known, at_ms)).is_empty()
+    };
+    assert!(!is_advised(known, 9 * PERIOD_MS));
+    happens(known, 9 * PERIOD_MS, 0, LockChange::ForceReleased(1));
+    assert!(!is_advised(known, 10 * PERIOD_MS));
+    assert!(is_advised(known, 11 * PERIOD_MS));
+}
+
+#[test]
 fn others_do_not_see_a_lock() {
     let mut statistics = LockStatistics::new(0);
     happens(&mut statistics, 0, 0, LockChange::Granted(1, None));

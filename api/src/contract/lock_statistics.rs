@@ -193,6 +193,15 @@ fn lock_advice(advice: Advice, lock: &LockSummary) -> LockAdvice {
                 lock.asked.window_ms
             ),
         ),
+        Advice::FinerKeys if lock.asked.is_pool => (
+            "key",
+            None,
+            format!(
+                "this member was held {} % of the time, and up to {} clients waited: add members to its pool",
+                lock.busy_percent(),
+                counts.longest_queue
+            ),
+        ),
         Advice::FinerKeys => (
             "key",
             None,
