@@ -99,8 +99,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"\ud800""#, "key must be a string"),
     (ACQUIRE, r#""key":"\udc00\ud800""#, "key must be a string"),
     // lease
-    (ACQUIRE, r#""key":"k","lease":0"#, "lease must be a whole number from 1 to 86400000"),
-    (ACQUIRE, r#""key":"k","lease":86400001"#, "lease must be a whole number from 1 to 86400000"),
+    (ACQUIRE, r#""key":"k","lease":0"#, "lease must be a whole number from 1 to 31622400000"),
+    (ACQUIRE, r#""key":"k","lease":31622400001"#, "lease must be a whole number from 1 to 31622400000"),
     (ACQUIRE, r#""key":"k","lease":-1"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":-0"#, "lease must be a whole number"),
     (ACQUIRE, r#""key":"k","lease":1.0"#, "lease must be a whole number"),
@@ -135,8 +135,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     // extendBy
     (EXTEND, r#""key":"k","uuid":"u""#, "extendBy is required"),
     (EXTEND, r#""key":"k","uuid":"u","extendBy":null"#, "extendBy must be a whole number"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":0"#, "extendBy must be a whole number from 1 to 86400000"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":86400001"#, "extendBy must be a whole number from 1 to 86400000"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":0"#, "extendBy must be a whole number from 1 to 31622400000"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":31622400001"#, "extendBy must be a whole number from 1 to 31622400000"),
 ];
 
 #[tokio::test]
@@ -229,7 +229,7 @@ async fn the_bounds_themselves_are_allowed() {
         r#"{"key":"a:b"}"#.to_owned(),
         r#"{"key":"\ud83d\udd12"}"#.to_owned(),
         r#"{"key":"k","lease":1,"retryDelay":0}"#.to_owned(),
-        r#"{"key":"k","lease":86400000}"#.to_owned(),
+        r#"{"key":"k","lease":31622400000}"#.to_owned(),
         r#"{"key":"k","retryAttempts":1000,"retryDelay":600}"#.to_owned(),
         r#"{"key":"k","retryAttempts":0,"retryDelay":60000,"retryJitter":60000}"#.to_owned(),
         r#" {"key" : "k"} "#.to_owned(),
