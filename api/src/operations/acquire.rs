@@ -87,6 +87,8 @@ pub(crate) async fn acquire<B: Backend>(
     let mut pending = state.backend.acquire(&caller.identity, acquire);
     let wait_ms = match if_queued {
         IfQueued::Wait => window_ms,
+        // A uuid that already has a ticket can be queued for an instant even without a window.
+        IfQueued::Report if window_ms == 0 => 0,
         IfQueued::Report => {
             pending.report_queued();
             0
