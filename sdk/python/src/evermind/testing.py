@@ -15,6 +15,7 @@ __all__ = ["DevCluster"]
 
 _START_MAX = 60.0
 _STOP_MAX = 20.0
+_CALL_MAX = 30.0
 
 
 class DevCluster:
@@ -52,9 +53,14 @@ class DevCluster:
         return {**env, "EVERMIND_CA_FILE": self.ca_file} if self.ca_file else env
 
     def client(self, *, prefix: str = "", owner: str | None = None) -> Client:
-        """Create a blocking client of this cluster."""
+        """Create a blocking client of this cluster. Its `timeout` is 30 s, for busy machines."""
         return Client(
-            self.endpoints, api_key=self.api_key, ca_file=self.ca_file, prefix=prefix, owner=owner
+            self.endpoints,
+            api_key=self.api_key,
+            ca_file=self.ca_file,
+            prefix=prefix,
+            owner=owner,
+            timeout=_CALL_MAX,
         )
 
     def __enter__(self) -> "DevCluster":

@@ -42,7 +42,9 @@ def outcomes(client: evermind.Client, key: str) -> list[str]:
 
 def aio_twin(cluster: DevCluster, client: evermind.Client) -> evermind.aio.Client:
     """Create an asyncio client that shares the locks of `client`."""
-    return evermind.aio.Client(cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix)
+    return evermind.aio.Client(
+        cluster.endpoints, api_key=cluster.api_key, prefix=client._prefix, timeout=PATIENCE
+    )
 
 
 async def call(method: Any, *args: object, **options: object) -> Any:

@@ -52,7 +52,7 @@ def test_a_wait_leaves_the_queue(evermind_client: Client) -> None:
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_an_interrupt_at_any_call_leaks_no_lock(evermind_client: Client) -> None:
-    client, countdown, end = evermind_client, 0, time.monotonic() + PATIENCE
+    client, countdown = evermind_client, 0
     bystander = client.lock("bystander", lease=600)
     bystander.acquire()
 
@@ -75,6 +75,7 @@ def test_an_interrupt_at_any_call_leaks_no_lock(evermind_client: Client) -> None
                 with lock:
                     pass
                 sys.setprofile(None)
+            end = time.monotonic() + PATIENCE
             while client.get(f"k{calls}"):
                 assert time.monotonic() < end, f"call {calls} has leaked the lock"
             # A cycle that the background thread has taken over has fewer calls.

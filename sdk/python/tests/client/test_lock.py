@@ -93,7 +93,7 @@ def test_a_release_with_after_keeps_the_lock_closed(evermind_client: Client) -> 
 
 def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_client: Client) -> None:
     licence, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
-    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"])
+    api_key = evermind.create_api_key(licence, endpoints, permissions=["force"], timeout=PATIENCE)
     seen: Future[object] = Future()
     # The callback can use the client.
     lock = evermind_client.lock(
@@ -101,7 +101,9 @@ def test_a_forced_release_calls_back(evermind_cluster: DevCluster, evermind_clie
     )
     lock.acquire()
     held = lock.held
-    with Client(endpoints, api_key=api_key, prefix=evermind_client._prefix) as operator:
+    with Client(
+        endpoints, api_key=api_key, prefix=evermind_client._prefix, timeout=PATIENCE
+    ) as operator:
         operator.force_release(held.key, held.fencing_token, reason="stuck")
     assert held.lost.wait(PATIENCE)
     assert "stuck" in str(seen.result(PATIENCE))
@@ -171,7 +173,9 @@ def test_no_thread_outlives_a_closed_client(evermind_cluster: DevCluster) -> Non
     # A name needs the resolver's thread.
     endpoint = evermind_cluster.endpoints[0].replace("127.0.0.1", "localhost")
     calls = []
-    with Client(endpoint, api_key=evermind_cluster.api_key, prefix="threads/") as client:
+    with Client(
+        endpoint, api_key=evermind_cluster.api_key, prefix="threads/", timeout=PATIENCE
+    ) as client:
         assert set(threading.enumerate()) <= before
         client.lock(
             "a", lease=600, on_lost=lambda _: calls.append(threading.Event().wait(0.1))

@@ -19,7 +19,7 @@ from .support import PATIENCE, call, close, run_code, serving
 
 def test_tls_with_the_ca_from_the_environment(secure: DevCluster) -> None:
     assert secure.endpoints[0].startswith("https://")
-    run_code(secure, "import evermind\nwith evermind.Client().lock('k'): pass")
+    run_code(secure, "import evermind\nwith evermind.Client(timeout=60).lock('k'): pass")
 
 
 def test_an_unknown_ca_is_refused(secure: DevCluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,7 +54,8 @@ def test_a_hanging_lookup_delays_neither_failover_nor_exit(evermind_cluster: Dev
         import os, socket, threading, evermind
         asked = threading.Event()
         socket.getaddrinfo = lambda *_, **__: (asked.set(), threading.Event().wait())
-        client = evermind.Client(["http://hangs.example", os.environ["EVERMIND_BASE_URL"]])
+        endpoints = ["http://hangs.example", os.environ["EVERMIND_BASE_URL"]]
+        client = evermind.Client(endpoints, timeout=60)
         client._engine.started()[1].transport._router.nodes.sort(key=lambda n: bool(n.address))
         print(client.get("free"), asked.is_set())
     """
@@ -85,7 +86,9 @@ def test_a_broken_response_is_an_error(response: bytes, message: str) -> None:
         thread.start()
         # This call is not retried.
         with pytest.raises(evermind.OutcomeUnknown, match=message) as caught:
-            evermind.create_api_key("evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}")
+            evermind.create_api_key(
+                "evl_secret", f"http://127.0.0.1:{server.getsockname()[1]}", timeout=PATIENCE
+            )
         thread.join()
     assert "evl_secret" not in str(caught.value)
 
@@ -102,7 +105,9 @@ def test_every_address_of_a_name_is_used_and_looked_up_again(
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     monkeypatch.setattr("evermind._runtime.resolver._REFRESH_EVERY", 0)
     url = secure.endpoints[0].replace("127.0.0.1", "localhost")
-    with evermind.Client(url, api_key=secure.api_key, ca_file=secure.ca_file) as client:
+    with evermind.Client(
+        url, api_key=secure.api_key, ca_file=secure.ca_file, timeout=PATIENCE
+    ) as client:
         assert client.get("k") is None
 
 
@@ -137,7 +142,9 @@ def test_the_ca_file_is_read_again(secure: DevCluster, tmp_path: Path) -> None:
     ca_file = tmp_path / "ca.pem"
     with DevCluster(tls=True) as other:
         shutil.copy(str(other.ca_file), ca_file)
-    with evermind.Client(secure.endpoints, api_key=secure.api_key, ca_file=ca_file) as client:
+    with evermind.Client(
+        secure.endpoints, api_key=secure.api_key, ca_file=ca_file, timeout=PATIENCE
+    ) as client:
         ca_file.write_text("-----BEGIN CERT")
         with pytest.raises(evermind.Unavailable, match="EVERMIND_CA_FILE"):
             client.get("k")

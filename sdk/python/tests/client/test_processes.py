@@ -10,7 +10,7 @@ from .support import eventually, run_code, waiting
 def test_a_child_has_a_client_but_not_the_locks(evermind_cluster: DevCluster) -> None:
     code = """
         import os, sys, evermind
-        client = evermind.Client(prefix="fork/")
+        client = evermind.Client(prefix="fork/", timeout=60)
         session = client.session(600)
         try:
             with client.lock("a", lease=600) as held, session.lock("b"):
@@ -35,7 +35,7 @@ def test_a_child_has_a_client_but_not_the_locks(evermind_cluster: DevCluster) ->
 def test_a_fork_without_hooks(evermind_cluster: DevCluster) -> None:
     code = """
         import ctypes, os, signal, time, evermind
-        client = evermind.Client(prefix="no-hooks/")
+        client = evermind.Client(prefix="no-hooks/", timeout=60)
         with client.lock("before"):
             pass
         # Without its hooks, Python survives a fork only while no other thread wants the GIL.
@@ -54,7 +54,7 @@ def test_forks_amid_calls_of_other_threads(evermind_cluster: DevCluster) -> None
     code = """
         import os, signal, sys, threading, evermind
         from concurrent.futures import ThreadPoolExecutor
-        client, stop = evermind.Client(prefix="busy/"), threading.Event()
+        client, stop = evermind.Client(prefix="busy/", timeout=60), threading.Event()
 
         def work(key):
             while not stop.is_set():
@@ -80,7 +80,7 @@ def test_forks_amid_calls_of_other_threads(evermind_cluster: DevCluster) -> None
 def test_a_child_does_not_keep_its_dead_parent_in_the_queue(evermind_cluster: DevCluster) -> None:
     code = """
         import os, threading, time, evermind
-        client = evermind.Client(prefix="orphan/")
+        client = evermind.Client(prefix="orphan/", timeout=60)
         client.acquire("k", lease=600)
         threading.Thread(target=client.lock("k").acquire).start()
         while not client.get("k").waiting:
@@ -99,7 +99,7 @@ def test_a_child_does_not_keep_its_dead_parent_in_the_queue(evermind_cluster: De
 def test_a_child_of_an_event_loop_has_a_client(evermind_cluster: DevCluster) -> None:
     code = """
         import asyncio, multiprocessing, evermind.aio
-        client = evermind.aio.Client(prefix="aio-fork/")
+        client = evermind.aio.Client(prefix="aio-fork/", timeout=60)
 
         async def child():
             print(await client.lock("k").acquire(blocking=False), held.remaining(), flush=True)
@@ -120,7 +120,7 @@ def test_a_child_of_an_event_loop_has_a_client(evermind_cluster: DevCluster) -> 
 UNCLOSED = {
     "blocking": """
         import threading, time, evermind
-        client = evermind.Client(prefix="blocking/")
+        client = evermind.Client(prefix="blocking/", timeout=60)
         client.lock("k", lease=600, on_lost=id).acquire()
         client.session(600)
         client.acquire("busy", lease=600)
@@ -137,7 +137,7 @@ UNCLOSED = {
     """,
     "asyncio": """
         import asyncio, evermind.aio
-        client = evermind.aio.Client(prefix="asyncio/")
+        client = evermind.aio.Client(prefix="asyncio/", timeout=60)
 
         async def hold(started):
             async with client.lock("k", lease=600):
@@ -177,7 +177,7 @@ def test_an_abandoned_event_loop_exits_quietly(evermind_cluster: DevCluster) -> 
 def test_abandoned_event_loops_are_collected(evermind_cluster: DevCluster) -> None:
     code = """
         import asyncio, gc, os, evermind.aio
-        client = evermind.aio.Client(prefix="loops/")
+        client = evermind.aio.Client(prefix="loops/", timeout=60)
 
         @client.lock("k")
         async def work():

@@ -14,12 +14,12 @@ from evermind.integrations.tasks import skip_if_locked
 app.config_from_object("celeryconfig")
 
 # The children inherit a client with a thread, connections, operation numbers and a held lock.
-parent_lock = client.lock("celery/parent")
+parent_lock = client.lock("celery/parent", lease=600)
 assert parent_lock.acquire(blocking=False)
 
 
 @app.task(name="hold", bind=True)  # type: ignore[untyped-decorator]
-@skip_if_locked(client, "celery/{name}", lease=4)
+@skip_if_locked(client, "celery/{name}", lease=6)
 def hold(self: Task, name: str) -> int:
     """Announce the run with the file NAME.PID, and return once the file NAME-done exists."""
     Path(f"{name}.{os.getpid()}").touch()

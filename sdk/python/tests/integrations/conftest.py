@@ -11,4 +11,5 @@ def force_key(evermind_cluster: DevCluster) -> str:
         evermind_cluster.info["licenceKey"],
         evermind_cluster.endpoints,
         permissions=["acquire", "read", "force"],
+        timeout=60,
     )

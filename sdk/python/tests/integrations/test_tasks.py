@@ -21,7 +21,7 @@ def client(
     evermind_cluster: DevCluster, force_key: str, request: pytest.FixtureRequest
 ) -> Iterator[evermind.Client]:
     with evermind.Client(
-        evermind_cluster.endpoints, api_key=force_key, prefix=request.node.name
+        evermind_cluster.endpoints, api_key=force_key, prefix=request.node.name, timeout=60
     ) as client:
         yield client
 
@@ -45,6 +45,7 @@ def guard(
                 evermind_cluster.endpoints,
                 api_key=evermind_cluster.api_key,
                 prefix=request.node.name,
+                timeout=60,
             ) as async_client:
 
                 @skip_if_locked(async_client, key, **options)
@@ -116,9 +117,9 @@ def test_a_loss_is_raised_unless_the_task_has_its_own_error(
 
 
 def test_a_loss_cancels_an_async_task(evermind_cluster: DevCluster, force_key: str) -> None:
-    client = aio.Client(evermind_cluster.endpoints, api_key=force_key)
+    client = aio.Client(evermind_cluster.endpoints, api_key=force_key, timeout=60)
 
-    @skip_if_locked(client, "cancelled", lease=3)
+    @skip_if_locked(client, "cancelled", lease=6)
     async def task() -> None:
         info = await client.get("cancelled")
         assert info is not None

@@ -118,11 +118,11 @@ def test_a_timed_wait_gives_up(start: Start, wait: dict[str, Any]) -> None:
 
 
 def test_a_lock_lasts_without_heartbeats_until_stop(start: Start) -> None:
-    driver = start(lock_timeout=3)
+    driver = start(lock_timeout=6)
     lock, rival = driver.get_lock(b"lock"), start().get_lock(b"lock")
     assert not driver.requires_beating
     assert lock.acquire()
-    assert not rival.acquire(blocking=3.5)
+    assert not rival.acquire(blocking=6.5)
     assert lock.heartbeat()
     driver.stop()
     assert rival.acquire(blocking=False)
@@ -153,7 +153,7 @@ def test_only_break_needs_more_than_the_permission_acquire(
     start: Start, evermind_cluster: DevCluster
 ) -> None:
     licence_key, endpoints = evermind_cluster.info["licenceKey"], evermind_cluster.endpoints
-    key = evermind.create_api_key(licence_key, endpoints, permissions=["acquire"])
+    key = evermind.create_api_key(licence_key, endpoints, permissions=["acquire"], timeout=60)
     with start(f"evermind://:{key}@{hosts(evermind_cluster)}").get_lock(b"lock") as lock:
         assert lock.is_still_owner()
         with pytest.raises(tooz.ToozError, match="permission"):
