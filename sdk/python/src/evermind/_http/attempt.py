@@ -173,7 +173,7 @@ class Attempt:
         """Return `True` if a batch reports that the acquire has to wait."""
         if self.is_single or self.error or not self.is_done:
             return False
-        return self.may_wait and bool(self.result.get("queued"))
+        return self.request.path == "/lock/acquire" and bool(self.result.get("queued"))
 
     def is_final(self) -> bool:
         """Return `True` if the attempt has the outcome of its call."""

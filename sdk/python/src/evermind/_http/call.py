@@ -111,7 +111,7 @@ class Call:
         attempt.avoid = self._tried
         attempt.has_outcome = schedule.has_outcome
         attempt.may_wait, attempt.window_end = schedule.may_wait, schedule.window_end
-        attempt.is_single = request.alone or (self._is_single and schedule.may_wait)
+        attempt.is_single = self._must_be_single()
         attempt.is_repeat = is_repeat
         attempt.needs_token = is_repeat and not is_free and request.lane == "acquire"
         if operation:
@@ -119,6 +119,9 @@ class Call:
         self._attempts.append(attempt)
         self._tries += 1
         self._router.send(attempt)
+
+    def _must_be_single(self) -> bool:
+        return self._request.alone or (self._is_single and self._schedule.may_wait)
 
     def _busy_nodes(self) -> frozenset[Node]:
         """Return the nodes to avoid after all have been tried."""
@@ -150,8 +153,10 @@ class Call:
             if attempt.is_final():
                 return attempt
         for attempt in ended:
-            if attempt.is_queued() and not self._is_single:
-                # The node keeps the position for a single request.
+            if attempt.is_queued() and not self._must_be_single():
+                # The node keeps the position for a single request. Version 0.2.0 may do so even
+                # for an acquire that does not wait.
+                self._request.alone = not self._schedule.may_wait
                 self._is_single = self._schedule.is_queued = self._request.is_uncertain = True
                 self._newest.stop()
                 self._send(is_repeat=False, node=attempt.node)
