@@ -54,7 +54,7 @@ fn the_command_gets_the_token_and_its_exit_code_is_returned() {
          while [ ! -e {0}.go ]; do sleep 0.02; done; exit 7",
         file.display()
     );
-    let running = Running::start(lock_run(&cluster, "job", &["--lease", "5s"], &script));
+    let running = Running::start(lock_run(&cluster, "job", &["--lease", "1m"], &script));
     let lines = lines_of(&file, 2);
     let seen = cluster.client(1).get("/v1/locks/job");
     assert_eq!(seen.status, 200, "held while the command runs: {seen}");
@@ -99,14 +99,27 @@ fn commands_under_one_lock_never_overlap() {
 fn a_command_continues_during_a_failover() {
     let cluster = TestCluster::start();
     let file = cluster.dir().join("started");
-    let script = format!("echo > {0}; sleep 6; exit 5", file.display());
-    let running = Running::start(lock_run(&cluster, "job", &["--lease", "4s"], &script));
+    let script = format!(
+        "echo > {0}; while [ -e {0} ]; do sleep 0.05; done; exit 5",
+        file.display()
+    );
+    // The command survives an outage of 14 s. An election on a busy machine can take several.
+    let running = Running::start(lock_run(&cluster, "job", &["--lease", "30s"], &script));
     lines_of(&file, 1);
     let token = cluster.client(1).get("/v1/locks/job").token();
     cluster.kill(cluster.leader());
     let survivor = cluster.leader();
-    assert_eq!(cluster.client(survivor).get("/v1/locks/job").token(), token);
-    // The command takes longer than the lease, so the new leader has extended it.
+    // The time from the grant to the end of the lease, which only an extension raises.
+    let term_ms = || {
+        let lock = cluster.client(survivor).get("/v1/locks/job").json();
+        assert_eq!(lock["fencingToken"].as_u64()?, token);
+        Some(lock["heldFor"].as_u64()? + lock["expiresIn"].as_u64()?)
+    };
+    let before_ms = until("the new leader has the lock", ENDS_WITHIN, term_ms);
+    until("the new leader has extended the lock", ENDS_WITHIN, || {
+        term_ms().filter(|ms| *ms > before_ms + 5_000)
+    });
+    fs::remove_file(&file).unwrap();
     let ended = running.end(ENDS_WITHIN);
     assert_eq!(ended.status.code(), Some(5), "{ended:?}");
 }
@@ -145,7 +158,7 @@ fn the_command_does_not_run_without_the_lock() {
     let file = cluster.dir().join("ran");
     let script = format!("echo > {}", file.display());
     let ended = run(
-        lock_run(&cluster, "job", &["--wait", "2500ms"], &script),
+        lock_run(&cluster, "job", &["--wait", "6s"], &script),
         ENDS_WITHIN,
     );
     assert_eq!(ended.status.code(), Some(NOT_ACQUIRED), "{ended:?}");

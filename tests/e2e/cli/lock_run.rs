@@ -14,9 +14,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::{Node, extended, granted, obliging};
+use self::job::Job;
+use self::supervision::renews_often;
+use crate::cli::scripted_node::{Answers, Node, extended, granted, obliging};
 use crate::harness::command::{Ended, run};
 use crate::harness::process::evermind;
+use crate::harness::until;
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 const UNAVAILABLE: i32 = 69;
@@ -30,6 +33,23 @@ impl Node {
         command.args(front).args(words);
         run(command, ENDS_WITHIN)
     }
+}
+
+/// Runs a job with a lease of 1 min until it has sent `count` extends, and asserts that it succeeds.
+/// Returns the `extendBy` of each.
+fn extensions(answers: Answers, flags: &[&str], count: usize) -> Vec<u64> {
+    let flags = flags.iter().copied().chain(["--lease", "1m"]);
+    let (job, guard) = Job::start(evermind(), answers, flags, "work a");
+    until("the extensions", ENDS_WITHIN, || {
+        (job.count("extend") >= count).then_some(())
+    });
+    job.stop_work();
+    let ended = guard.end(ENDS_WITHIN);
+    assert!(ended.status.success(), "{ended:?}");
+    let seen = job.node.seen.lock().unwrap();
+    seen.iter()
+        .filter_map(|(_, body)| body["extendBy"].as_u64())
+        .collect()
 }
 
 #[test]
@@ -64,19 +84,10 @@ fn the_rest_of_the_minimum_hold_delays_the_next_grant() {
 
 #[test]
 fn the_lock_is_extended_by_the_time_that_has_passed() {
-    let node = Node::new(supervision::healthy);
-    let ended = node.run(&["--lease", "3s", "--", "sleep", "4.5"]);
-    assert!(ended.status.success(), "{ended:?}");
-    let seen = node.seen.lock().unwrap();
-    let extends: Vec<u64> = seen
-        .iter()
-        .filter(|(path, _)| path == "/lock/extend")
-        .map(|(_, body)| body["extendBy"].as_u64().unwrap())
-        .collect();
-    assert!(extends.len() >= 3, "{extends:?}");
+    let extends = extensions(renews_often, &[], 3);
     // About a third of the lease, and never more than all of it.
     assert!(
-        extends.iter().all(|by| (600..=3000).contains(by)),
+        extends.iter().all(|by| (12_000..=60_000).contains(by)),
         "{extends:?}"
     );
 }
@@ -91,12 +102,12 @@ fn the_command_is_killed_before_the_deadline_if_the_cluster_is_silent() {
     // The script ignores SIGTERM and writes the time until it is killed.
     let path = file.path().display();
     let script = format!("trap '' TERM; while :; do date +%s%3N >> {path}; done");
-    let ended = node.run(&["--lease", "2s", "--", "sh", "-c", &script]);
+    let ended = node.run(&["--lease", "6s", "--", "sh", "-c", &script]);
     ended.failed(LOST, "the lock was lost: ");
     let written = std::fs::read_to_string(file.path()).unwrap();
     let last: u128 = written.lines().last().unwrap().parse().unwrap();
     // The node starts to count the lease when the request arrives, or later.
-    let deadline_ms = node.first_ms.lock().unwrap().unwrap() + 2000;
+    let deadline_ms = node.first_ms.lock().unwrap().unwrap() + 6000;
     assert!(last < deadline_ms, "wrote at {last}, after {deadline_ms}");
 }
 
@@ -104,11 +115,11 @@ fn the_command_is_killed_before_the_deadline_if_the_cluster_is_silent() {
 fn the_command_is_terminated_when_the_lock_is_lost() {
     let node = Node::new(|path, body| {
         Some(match path {
-            "/lock/acquire" => granted(body),
+            "/lock/acquire" => renews_often(path, body)?,
             _ => (404, json!({ "code": "lock_not_found", "message": "gone" })),
         })
     });
-    let ended = node.run(&["--lease", "6s", "--", "sleep", "600"]);
+    let ended = node.run(&["--lease", "1m", "--", "sleep", "600"]);
     ended.failed(LOST, "error: the lock was lost: gone");
     assert_eq!(node.paths(), ["acquire", "extend", "release"]);
 }
@@ -258,19 +269,14 @@ fn the_command_does_not_get_the_files_of_credentials() {
 
 #[test]
 fn the_last_extension_uses_what_is_left_of_the_maximum_hold() {
-    let node = Node::new(|path, body| match body["extendBy"].as_u64() {
+    let answers: Answers = |path, body| match body["extendBy"].as_u64() {
         Some(8..) => Some((
             409,
             json!({ "code": "max_hold", "message": "too long", "maxHoldLeft": 7 }),
         )),
-        _ => obliging(path, body),
-    });
-    node.run(&["--lease", "6s", "--", "sleep", "4"]);
-    let seen = node.seen.lock().unwrap();
-    assert!(
-        seen.iter().any(|(_, body)| body["extendBy"] == 7),
-        "{seen:?}"
-    );
+        _ => renews_often(path, body),
+    };
+    assert_eq!(extensions(answers, &[], 2)[1], 7);
 }
 
 /// The refusal of a reader's extend while a writer waits.
@@ -283,13 +289,11 @@ fn writer_waits() -> (u16, serde_json::Value) {
 #[test]
 fn a_reader_continues_if_the_writer_stops_waiting() {
     static EXTENDS: AtomicU32 = AtomicU32::new(0);
-    let node = Node::new(|path, body| match path {
+    let answers: Answers = |path, body| match path {
         "/lock/extend" if EXTENDS.fetch_add(1, Ordering::Relaxed) < 2 => Some(writer_waits()),
-        "/lock/extend" => Some(extended(6_000)),
-        _ => obliging(path, body),
-    });
-    let ended = node.run(&["--shared", "--lease", "6s", "--", "sleep", "6"]);
-    assert!(ended.status.success(), "{ended:?}");
+        _ => renews_often(path, body),
+    };
+    extensions(answers, &["--shared"], 4);
 }
 
 #[test]
@@ -298,7 +302,7 @@ fn a_reader_that_is_terminated_names_the_writer() {
         "/lock/extend" => Some(writer_waits()),
         _ => obliging(path, body),
     });
-    let ended = node.run(&["--shared", "--lease", "2s", "--", "sleep", "600"]);
+    let ended = node.run(&["--shared", "--lease", "8s", "--", "sleep", "600"]);
     ended.failed(LOST, "the lock was lost: a writer (bob) waits");
 }
 

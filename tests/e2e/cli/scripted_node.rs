@@ -1,5 +1,6 @@
 //! A fake node with scripted responses.
 
+use std::collections::HashSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -33,10 +34,13 @@ impl Node {
         let first_ms = Arc::new(Mutex::new(None));
         let (log, first) = (Arc::clone(&seen), Arc::clone(&first_ms));
         std::thread::spawn(move || {
+            let decided = Arc::new(Mutex::default());
             for stream in listener.incoming() {
                 first.lock().unwrap().get_or_insert_with(now_ms);
-                let log = Arc::clone(&log);
-                std::thread::spawn(move || converse(stream.unwrap(), headers, answers, &log));
+                let (log, decided) = (Arc::clone(&log), Arc::clone(&decided));
+                std::thread::spawn(move || {
+                    converse(stream.unwrap(), headers, answers, &log, &decided)
+                });
             }
         });
         Self {
@@ -64,6 +68,7 @@ fn converse(
     headers: &str,
     answers: Answers,
     log: &Mutex<Vec<(String, Value)>>,
+    decided: &Mutex<HashSet<(String, String)>>,
 ) -> Option<()> {
     let mut stream = BufReader::new(stream);
     loop {
@@ -74,22 +79,31 @@ fn converse(
             .filter(|length| *length > 0)?;
         let path = line.split(' ').nth(1)?.to_owned();
         let mut length = 0;
+        let (mut client, mut sequence) = (None, None);
         loop {
             let mut header = String::new();
             stream.read_line(&mut header).ok()?;
             let Some((name, value)) = header.trim().split_once(": ") else {
                 break;
             };
-            if name.eq_ignore_ascii_case("content-length") {
-                length = value.parse().ok()?;
+            match name.to_ascii_lowercase().as_str() {
+                "content-length" => length = value.parse().ok()?,
+                "evermind-client" => client = Some(value.to_owned()),
+                "evermind-operation" => sequence = value.split('/').next().map(str::to_owned),
+                _ => {}
             }
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body).ok()?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let answer = answers(&path, &body);
-        // A command reads the holder if its acquire is slow, which depends on the machine's load.
-        if !path.starts_with("/v1/locks?key=") {
+        // Two kinds of requests depend on the machine's load: the hedged copy of an operation whose
+        // response was slow, and the read of the holder during a slow acquire.
+        let is_copy = matches!(answer, Some((200 | 404 | 409 | 423, _)))
+            && client
+                .zip(sequence)
+                .is_some_and(|id| !decided.lock().unwrap().insert(id));
+        if !is_copy && !path.starts_with("/v1/locks?key=") {
             log.lock().unwrap().push((path, body));
         }
         let Some((status, answer)) = answer else {

@@ -37,14 +37,14 @@ fn joined(cluster: &TestCluster, id: &str, flags: &[&str], script: &str) -> Runn
 fn it_holds_its_lock_in_the_session_and_leaves_the_session_open() {
     let cluster = TestCluster::start();
     let client = cluster.client(1);
-    let id = open(&cluster, 6_000);
+    let id = open(&cluster, 12_000);
     let other = client.post("/lock/acquire", &json!({ "key": "other", "session": id }));
     assert_eq!(other.status, 200);
     let running = joined(&cluster, &id, &[], "exec sleep 600");
     assert_eq!(client.get("/v1/locks/k").text("owner"), "ann");
 
     // This lease begins later than the session and is as long, so only keep-alives outlast it.
-    let clock = client.post("/lock/acquire", &json!({ "key": "clock", "lease": 6_000 }));
+    let clock = client.post("/lock/acquire", &json!({ "key": "clock", "lease": 12_000 }));
     assert_eq!(clock.status, 200);
     until("the time to live has passed", SOON, || {
         (client.get("/v1/locks/clock").status == 404).then_some(())

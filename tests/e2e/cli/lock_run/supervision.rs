@@ -23,6 +23,15 @@ pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
     }
 }
 
+/// Makes a lease of 1 min due for an extension about every second, with 35 s to spare.
+pub(super) fn renews_often(path: &str, body: &Value) -> Option<(u16, Value)> {
+    let (status, mut answer) = obliging(path, body)?;
+    if path != "/lock/release" {
+        answer["expiresIn"] = 41_500.into();
+    }
+    Some((status, answer))
+}
+
 pub(super) fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {
     obliging(path, body).filter(|_| path != "/lock/extend")
 }
@@ -51,7 +60,7 @@ fn no_process_outlives_the_lease() {
     thread::scope(|scope| {
         for (index, fault) in faults.into_iter().enumerate() {
             scope.spawn(move || {
-                Job::test(never_extends, "--lease 5s", SCRIPT, |job, guard| {
+                Job::test(never_extends, "--lease 10s", SCRIPT, |job, guard| {
                     for name in NAMES {
                         job.pid(name);
                     }
@@ -66,7 +75,7 @@ fn no_process_outlives_the_lease() {
                         job.await_exit(name);
                         let last_ms = job.last_write_ms(name);
                         assert!(
-                            last_ms < 5_000,
+                            last_ms < 10_000,
                             "fault {index}: {name} wrote at {last_ms} ms"
                         );
                     }
@@ -78,14 +87,14 @@ fn no_process_outlives_the_lease() {
 
 #[test]
 fn a_background_process_gets_the_grace_period_before_the_lease_expires() {
-    let flags = "--lease 3s --grace 1s --linger forever";
+    let flags = "--lease 9s --grace 3s --linger forever";
     Job::test(never_extends, flags, "work a &", |job, guard| {
         guard
             .end(ENDS_WITHIN)
             .failed(LOST, "killed processes that did not exit");
         assert!(job.has_exited("a"));
         assert_eq!(job.sigterm_count("a"), 1);
-        assert!(job.last_write_ms("a") < 3_000);
+        assert!(job.last_write_ms("a") < 9_000);
     });
 }
 
@@ -95,10 +104,7 @@ fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
         if path != "/lock/acquire" {
             return Some((404, json!({ "code": "lock_not_found", "message": "gone" })));
         }
-        // The first extension is due after about 1 s.
-        let (status, mut grant) = obliging(path, body)?;
-        grant["expiresIn"] = 41_500.into();
-        Some((status, grant))
+        renews_often(path, body)
     };
     Job::test(answers, "--lease 1m --grace 20s", "work a", |job, guard| {
         guard.end(ENDS_WITHIN).failed(LOST, "gone");
@@ -109,24 +115,29 @@ fn a_long_grace_period_ends_5_s_after_the_lock_is_gone() {
 
 #[test]
 fn the_lock_is_extended_until_background_processes_have_exited() {
-    Job::test(healthy, "--lease 3s", "work a & exit 7", |job, guard| {
-        job.await_exit("command");
-        let before = job.count("extend");
-        until("an extension", ENDS_WITHIN, || {
-            (job.count("extend") > before).then_some(())
-        });
-        assert_eq!(job.count("release"), 0);
-        job.stop_work();
-        let ended = guard.end(ENDS_WITHIN);
-        assert_eq!((ended.status.code(), &*ended.stderr), (Some(7), ""));
-        assert_eq!((job.sigterm_count("a"), job.count("release")), (0, 1));
-    });
+    Job::test(
+        renews_often,
+        "--lease 1m",
+        "work a & exit 7",
+        |job, guard| {
+            job.await_exit("command");
+            let before = job.count("extend");
+            until("an extension", ENDS_WITHIN, || {
+                (job.count("extend") > before).then_some(())
+            });
+            assert_eq!(job.count("release"), 0);
+            job.stop_work();
+            let ended = guard.end(ENDS_WITHIN);
+            assert_eq!((ended.status.code(), &*ended.stderr), (Some(7), ""));
+            assert_eq!((job.sigterm_count("a"), job.count("release")), (0, 1));
+        },
+    );
 }
 
 #[test]
 fn a_process_that_lingers_too_long_is_named_and_killed_before_the_release() {
     for (linger, code) in [("50ms", 1), ("0", 0)] {
-        let flags = format!("--grace 200ms --linger {linger}");
+        let flags = format!("--lease 1m --grace 200ms --linger {linger}");
         Job::test(healthy, &flags, "work a & ready a", |job, guard| {
             until("the release", ENDS_WITHIN, || {
                 (job.count("release") > 0).then_some(())
@@ -176,7 +187,7 @@ fn a_signal_to_the_processes_named_evermind_reaches_the_command() {
 
 #[test]
 fn a_job_whose_background_process_is_interrupted_does_not_succeed() {
-    Job::test(healthy, "--lease 3s", "sleep 60 &", |job, guard| {
+    Job::test(renews_often, "--lease 1m", "sleep 60 &", |job, guard| {
         job.await_exit("command");
         // The wait must have lasted for more than 1 s.
         let before = job.count("extend");
