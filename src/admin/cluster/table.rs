@@ -90,7 +90,7 @@ fn role(member: &MemberInfo, cluster: &ClusterInfo) -> &'static str {
         (_, WantedRole::Leaving) => "leaving",
         (true, WantedRole::Learner) => "demoting",
         (true, _) if cluster.leader == Some(member.id) => "leader",
-        (true, _) => "voter",
+        (true, _) => "follower",
         (false, WantedRole::Voter) => "joining",
         (false, _) => "learner",
     }

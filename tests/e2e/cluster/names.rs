@@ -18,7 +18,7 @@ fn row(table: &str, name: &str) -> Option<String> {
     let cells = rows.find(|cells| cells.clone().next() == Some(name))?;
     let cells = cells.skip(2).take(2).collect::<Vec<_>>().join(" ");
     // A busy machine can cause an election at any time.
-    Some(cells.replace("leader", "voter"))
+    Some(cells.replace("leader", "follower"))
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn nodes_are_added_changed_and_removed_by_name() {
         table.contains("healthy: 3 of 3 voters up, 1 may fail"),
         "{table}"
     );
-    assert_eq!(row(&table, &b).unwrap(), "voter up");
+    assert_eq!(row(&table, &b).unwrap(), "follower up");
     assert_eq!(table.matches(" leader ").count(), 1, "{table}");
 
     // Admitted, but not started.
@@ -54,7 +54,7 @@ fn nodes_are_added_changed_and_removed_by_name() {
     ok(format!("replace {c} {d}"));
     let table = ok(String::new());
     assert_eq!(row(&table, &c), None);
-    assert_eq!(row(&table, &d).unwrap(), "voter up");
+    assert_eq!(row(&table, &d).unwrap(), "follower up");
     // The members of a bootstrap after the loss of all disks.
     let nodes = format!(r#"nodes = ["{a}", "{b}", "{d}:7610"]"#);
     assert!(contexts().contains(&nodes) && !contexts().contains(&c));
@@ -95,7 +95,7 @@ fn set_and_ok_to_stop_keep_the_majority() {
     ok(format!("ok-to-stop {d} --wait 1m"));
     fails("ok-to-stop 99".into(), NO_SUCH, "no node 99");
     let table = ok(String::new());
-    assert_eq!(row(&table, &d).unwrap(), "voter down");
+    assert_eq!(row(&table, &d).unwrap(), "follower down");
     assert!(table.contains("degraded: 3 of 5"), "{table}");
     fails(format!("set {a} {d} {e}"), UNAVAILABLE, "lose the majority");
     ok("add elsewhere.invalid --no-wait".into());
