@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use evermind_client::{Client, Trust, tls_config};
+use evermind_client::{Client, Endpoint, Trust, tls_config};
 use evermind_process::exit::Failure;
 use evermind_process::secret;
 
@@ -110,6 +110,11 @@ impl Nodes {
     /// `hint` if no context is saved.
     pub(super) fn missing(&self, what: &str, flag: &str, hint: &str) -> Failure {
         let target = self.target.get();
+        // No saved credential matches an invalid URL, which is the error to correct first.
+        let mut urls = target.iter().flat_map(|target| &target.urls);
+        if let Some(error) = urls.find_map(|url| url.parse::<Endpoint>().err()) {
+            return to_failure(error);
+        }
         let hint = match target.map(|target| (&target.context, &target.unused_context)) {
             Some((Some(name), _)) => format!(
                 "the context `{name}` has none: set {flag}, or save one with `evermind context set {name} {flag} FILE`"

@@ -96,7 +96,7 @@ impl Selection {
         }
         let mut devs = running_devs();
         let urls = match urls {
-            Some(urls) => urls,
+            Some(urls) => urls.into_iter().map(|url| as_dev_url(url, &devs)).collect(),
             None => urls_of_dev(&devs)?,
         };
         devs.retain(|dev| owns(&dev.context, &urls));
@@ -114,6 +114,22 @@ impl Selection {
             },
         })
     }
+}
+
+/// Replaces `localhost:PORT`, with or without a scheme, by the URL of a development node on that
+/// port. The name could resolve to `::1`, where another program would get the credentials.
+fn as_dev_url(url: String, devs: &[RunningDev]) -> String {
+    let numeric = url
+        .trim_end_matches('/')
+        .replacen("localhost:", "127.0.0.1:", 1);
+    let is_meant = |own: &&String| {
+        **own == numeric
+            || own
+                .split_once("://")
+                .is_some_and(|(_, rest)| rest == numeric)
+    };
+    let mut own = devs.iter().flat_map(|dev| &dev.context.urls);
+    own.find(is_meant).cloned().unwrap_or(url)
 }
 
 /// Returns the URLs of the only development cluster, or else the default URLs.
