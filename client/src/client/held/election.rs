@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{AcquireRequest, Code, Wait};
+use evermind_protocol::{AcquireRequest, Code, Metadata, Wait};
 
 use super::guard::LockGuard;
 use crate::client::{Client, Role};
@@ -13,7 +13,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Waits until this candidate is the leader, through outages of any length. The request's key
-    /// names the election, its `owner` is shown to observers, and its wait is ignored.
+    /// names the election, its `owner` is shown to observers, and its wait is ignored. The default
+    /// metadata is `{"election": true}`, by which the console tells a standby from a stuck job.
     ///
     /// The term lasts until the guard is [lost](crate::HeldLock::lost), released or dropped.
     /// Dropping the future withdraws the candidate.
@@ -32,7 +33,9 @@ impl Client {
         request: &AcquireRequest,
         mut on_retry: impl FnMut(&Error),
     ) -> Result<LockGuard, Error> {
-        let request = request.clone().with_wait(Wait::lasting(Duration::MAX));
+        let mut request = request.clone().with_wait(Wait::lasting(Duration::MAX));
+        let marker = || Metadata::from_iter([("election".to_owned(), true.into())]);
+        request.metadata.get_or_insert_with(marker);
         let candidate = Self {
             role: Role::Candidate,
             ..self.clone()
