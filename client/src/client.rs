@@ -3,6 +3,7 @@
 mod accounts;
 mod acquiring;
 mod backup;
+mod console;
 mod events;
 mod held;
 mod lifecycle;
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use evermind_protocol::{
     AcquireRequest, BatchOp, ClusterIdentity, ExtendRequest, Extended, Grant, LockInfo, LocksPage,
-    ReleaseRequest, Released,
+    Released,
 };
 use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -28,7 +29,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use self::held::Holder;
-use crate::clock::Moment;
+use crate::clock::{Moment, as_ms};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
 use crate::hedged_call::HedgedCall;
@@ -36,6 +37,7 @@ use crate::holder::new_uuid;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
 use crate::queued_acquire::QueuedAcquire;
+use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 use crate::telemetry::TelemetryEvent;
 use crate::transport::{Call, Reply};
@@ -100,8 +102,8 @@ impl Client {
 
     /// Acquires a lock. If the lock is held, waits for as long as the request allows. Generates a
     /// uuid if the request has none. The lock is guaranteed to be held until the grant's
-    /// [deadline](Response::deadline), and is not renewed: see [`Client::lock`]. `keys` is a set,
-    /// and may have a single key.
+    /// [deadline](Response::deadline), and is not renewed: see [`Client::lock`]. `keys` and
+    /// `any_of` are sets, and may have a single key. The granted member of a pool is `config.key`.
     ///
     /// If the future is dropped or the outcome is unknown, a generated uuid is released in the
     /// background, until that is confirmed or the lease has passed. A uuid from the request is
@@ -125,7 +127,8 @@ impl Client {
         Ok(grant)
     }
 
-    /// Adds `extend_by_ms` (1 to 86,400,000) to the remaining lease, which may not exceed 24 h.
+    /// Adds `extend_by_ms` (at least 1) to the remaining lease, which may not exceed 24 h, or 366
+    /// days with the permission `hold`. A lease without expiry stays as it is.
     ///
     /// # Errors
     ///
@@ -140,11 +143,46 @@ impl Client {
         uuid: &str,
         extend_by_ms: u64,
     ) -> Result<Response<Extended>, Error> {
+        let change = ExtendRequest {
+            extend_by_ms: Some(extend_by_ms),
+            ..ExtendRequest::default()
+        };
+        self.change_lease(key, uuid, change).await
+    }
+
+    /// Sets the remaining lease, shorter or longer: 1 ms to 366 days, or `Duration::MAX` for no
+    /// expiry. The change may take effect without a response, so from the start of the call, rely
+    /// only on the shorter of the old and the new time. Do not use it on the lock of a guard.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::extend`], and [`Code::Forbidden`](crate::Code::Forbidden) for more
+    /// than 24 h without the permission `hold`.
+    pub async fn set_lease(
+        &self,
+        key: &str,
+        uuid: &str,
+        lease: Duration,
+    ) -> Result<Response<Extended>, Error> {
+        let no_expiry = lease == Duration::MAX;
+        let change = ExtendRequest {
+            lease_ms: (!no_expiry).then(|| as_ms(lease)),
+            no_expiry,
+            ..ExtendRequest::default()
+        };
+        self.change_lease(key, uuid, change).await
+    }
+
+    async fn change_lease(
+        &self,
+        key: &str,
+        uuid: &str,
+        change: ExtendRequest,
+    ) -> Result<Response<Extended>, Error> {
         let request = ExtendRequest {
             key: Some(self.prefix.key(key)),
             uuid: uuid.to_owned(),
-            extend_by_ms: Some(extend_by_ms),
-            ..ExtendRequest::default()
+            ..change
         };
         self.operation(Call::batchable(BatchOp::Extend), &request)
             .await
@@ -162,8 +200,8 @@ impl Client {
         self.release_after(key, uuid, Duration::ZERO).await
     }
 
-    /// Releases a lock, but keeps it closed to all clients for `after` (up to 24 h), or until its
-    /// lease expires if that is earlier. Returns immediately; `uuid` no longer holds the lock.
+    /// Releases a lock, but keeps it closed to all clients for `after` (up to 366 days), or until
+    /// its lease expires if that is earlier. Returns immediately; `uuid` no longer holds the lock.
     ///
     /// # Errors
     ///
@@ -174,7 +212,22 @@ impl Client {
         uuid: &str,
         after: Duration,
     ) -> Result<Response<Released>, Error> {
-        let reply = self.send(self.release_call(key, uuid, after)).await;
+        let options = ReleaseOptions::default().with_after(after);
+        self.release_with(key, uuid, &options).await
+    }
+
+    /// Releases a lock, and records the outcome in `options` in the lock's history.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Client::release`].
+    pub async fn release_with(
+        &self,
+        key: &str,
+        uuid: &str,
+        options: &ReleaseOptions,
+    ) -> Result<Response<Released>, Error> {
+        let reply = self.send(self.release_call(key, uuid, options)).await;
         let released = reply.and_then(parse).map_err(|error| error.about(&[key]));
         let error = released.as_ref().err();
         self.nodes
@@ -183,14 +236,8 @@ impl Client {
         released
     }
 
-    fn release_call(&self, key: &str, uuid: &str, after: Duration) -> Call {
-        let after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-        let request = ReleaseRequest {
-            key: Some(self.prefix.key(key)),
-            uuid: uuid.to_owned(),
-            after_ms: (after_ms > 0).then_some(after_ms),
-            ..ReleaseRequest::default()
-        };
+    fn release_call(&self, key: &str, uuid: &str, options: &ReleaseOptions) -> Call {
+        let request = options.request(self.prefix.key(key), uuid);
         Call::batchable(BatchOp::Release).json(&request).operation()
     }
 
@@ -333,23 +380,27 @@ impl Client {
     }
 }
 
-/// Removes duplicate keys, and moves a single key to `key`. The server accepts neither in `keys`.
+/// Removes duplicate keys, and moves a single key to `key`. The server accepts neither in a list.
 /// Clears `soft_fail`, because the client recognizes a refusal by its status.
 fn normalized(mut request: AcquireRequest) -> AcquireRequest {
     request.soft_fail = false;
-    if let Some(keys) = &mut request.keys {
+    if request.no_expiry || request.lease_ms == Some(u64::MAX) {
+        (request.lease_ms, request.no_expiry) = (None, true);
+    }
+    for list in [&mut request.keys, &mut request.any_of] {
+        let Some(keys) = list else { continue };
         let mut seen = HashSet::new();
         keys.retain(|key| seen.insert(key.clone()));
         if keys.len() == 1 && request.key.is_none() {
             request.key = keys.pop();
-            request.keys = None;
+            *list = None;
         }
     }
     request
 }
 
 fn bearer(secret: &str) -> Option<HeaderValue> {
-    let text = (!secret.is_empty()).then(|| format!("Bearer {secret}"))?;
+    let text = (!secret.trim().is_empty()).then(|| format!("Bearer {secret}"))?;
     let mut authorization = HeaderValue::from_str(&text).ok()?;
     authorization.set_sensitive(true);
     Some(authorization)

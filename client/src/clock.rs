@@ -7,6 +7,10 @@ use nix::time::{ClockId, clock_gettime};
 /// Clocks of two machines are assumed to drift apart by at most 1 part in this many (1 %).
 pub const DRIFT_DIVISOR: u32 = 100;
 
+/// The longest time for which a response guarantees a lock, whatever its lease is: 24 h. A cluster
+/// that is restored from a backup may lack the lock, and its hold-off lasts no longer.
+pub const TRUST_MAX: Duration = Duration::from_hours(24);
+
 // A lease expires even while the machine sleeps, so the clock has to count that time. On Linux only
 // CLOCK_BOOTTIME does, and `std::time::Instant` does not use it. On macOS CLOCK_MONOTONIC does.
 #[cfg(target_os = "linux")]
@@ -79,13 +83,19 @@ pub fn deadline(sent: Moment, waited: Duration, expires_in: Duration) -> Moment 
     sent.plus(span.saturating_sub(span / DRIFT_DIVISOR))
 }
 
-/// Formats milliseconds compactly: `850ms`, `12.3s`, `2m05s`, `1h00m`.
+/// Converts to whole milliseconds. Saturates at `u64::MAX`.
+pub(crate) fn as_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Formats milliseconds compactly: `850ms`, `12.3s`, `2m05s`, `1h00m`, and from 48 h on `2d00h`.
 pub fn format_ms(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms}ms"),
         1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
         60_000..3_600_000 => format!("{}m{:02}s", ms / 60_000, ms % 60_000 / 1_000),
-        _ => format!("{}h{:02}m", ms / 3_600_000, ms % 3_600_000 / 60_000),
+        3_600_000..172_800_000 => format!("{}h{:02}m", ms / 3_600_000, ms % 3_600_000 / 60_000),
+        _ => format!("{}d{:02}h", ms / 86_400_000, ms % 86_400_000 / 3_600_000),
     }
 }
 
@@ -128,6 +138,7 @@ mod tests {
             (12_345, "12.3s"),
             (125_000, "2m05s"),
             (3_660_000, "1h01m"),
+            (1 << 32, "49d17h"),
         ] {
             assert_eq!(format_ms(ms), text);
         }

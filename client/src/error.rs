@@ -94,10 +94,10 @@ pub enum Error {
         /// The target of the redirect. Empty if the response has none.
         location: String,
     },
-    /// Creating an API key or a licence has an unknown outcome. A retry could create a duplicate.
+    /// Creating an API key, a licence or a hold has an unknown outcome, and is not safe to repeat.
     #[error("{what} may or may not have been created: {endpoint}: {why}")]
     MaybeCreated {
-        /// The object being created: `an API key` or `a licence`.
+        /// The object being created: `an API key`, `a licence` or `a hold`.
         what: &'static str,
         /// The endpoint that got the request.
         endpoint: String,
@@ -329,12 +329,13 @@ impl fmt::Display for Problem {
                 None => holder.owner.as_deref().unwrap_or("an unnamed client"),
             };
             let what = holder.key.as_deref().unwrap_or("it");
-            let left = format_ms(holder.expires_in_ms);
+            let time = if holder.no_expiry {
+                "with no expiry".to_owned()
+            } else {
+                format!("for another {}", format_ms(holder.expires_in_ms))
+            };
             let token = holder.fencing_token;
-            write!(
-                f,
-                ": {who} holds {what} for another {left}, with fencing token {token}"
-            )?;
+            write!(f, ": {who} holds {what} {time}, with fencing token {token}")?;
         }
         match &self.keys[..] {
             [] => Ok(()),

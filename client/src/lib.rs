@@ -21,6 +21,8 @@
 //! | to | call |
 //! | --- | --- |
 //! | hold a lock that renews itself | [`Client::lock`], [`Client::with_lock`] |
+//! | take any free lock of a pool | [`AcquireRequest::any_of`], [`HeldLock::key`] |
+//! | record whether a job succeeded | [`Client::with_lock`], [`LockGuard::release_with`] |
 //! | keep many locks alive with one request | [`Client::session`] |
 //! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
 //! | follow changes of locks | [`Client::watch`] |
@@ -58,6 +60,10 @@
 //! [deadline](HeldLock::deadline) of the lock, and let the resource reject fencing tokens that are
 //! lower than the highest one it has seen.
 //!
+//! A lease can last up to 366 days, and a lease of `Duration::MAX` never expires. A lease above 24 h
+//! needs the permission `hold`. A guard confirms such a lease every minute, and no deadline is more
+//! than [24 h](TRUST_MAX) after the last confirmation.
+//!
 //! For TLS, use endpoints of the form `https://host:port`, and set the cluster's CA certificate
 //! with [`Client::with_ca_file`].
 //!
@@ -83,6 +89,7 @@ mod otel;
 mod prefix;
 mod prober;
 mod queued_acquire;
+mod release_options;
 mod reloaded;
 mod resolver;
 mod response;
@@ -97,7 +104,7 @@ pub use client::{
     Backup, Client, HeldLock, HistoryQuery, Leader, LeaderChange, LeaderObserver, Lease,
     LockEvents, LockGuard, LockOf, ReceivedEvent, Session, SessionsOf, Watch,
 };
-pub use clock::{DRIFT_DIVISOR, Moment, deadline, format_ms};
+pub use clock::{DRIFT_DIVISOR, Moment, TRUST_MAX, deadline, format_ms};
 pub use connect_error::ConnectError;
 pub use endpoint::Endpoint;
 pub use error::{Error, Loss, Problem};
@@ -106,6 +113,7 @@ pub use evermind_protocol::*;
 pub use holder::new_uuid;
 #[cfg(feature = "opentelemetry")]
 pub use otel::OpenTelemetry;
+pub use release_options::ReleaseOptions;
 pub use resolver::{DnsError, LOOKUP_TIMEOUT, Resolver};
 pub use response::Response;
 pub use telemetry::{AcquireOutcome, Telemetry, TelemetryEvent};

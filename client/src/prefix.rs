@@ -41,7 +41,7 @@ impl Prefix {
     /// The parser has limited the depth of `value` to 128.
     fn strip_field(&self, name: &str, value: &mut Value) {
         match value {
-            Value::String(key) if matches!(name, "key" | "keys" | "lastKey") => {
+            Value::String(key) if matches!(name, "key" | "keys" | "anyOf" | "lastKey") => {
                 if let Some(rest) = key.strip_prefix(&*self.0) {
                     *key = rest.to_owned();
                 }

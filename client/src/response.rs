@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use evermind_protocol::{Extended, Grant, Session};
 
-use crate::clock::{Moment, deadline};
+use crate::clock::{Moment, TRUST_MAX, deadline};
 
 /// A successful response, and the times at which it was requested and received.
 #[derive(Debug, Clone)]
@@ -22,19 +22,21 @@ pub struct Response<T> {
 impl<T> Response<T> {
     fn valid_until(&self, waited_ms: u64, expires_in_ms: u64) -> Moment {
         let ms = Duration::from_millis;
-        deadline(self.sent, ms(waited_ms), ms(expires_in_ms))
+        deadline(self.sent, ms(waited_ms), ms(expires_in_ms).min(TRUST_MAX))
     }
 }
 
 impl Response<Grant> {
-    /// Returns the time until which the lock is guaranteed to be held. See [`deadline()`].
+    /// Returns the time until which the lock is guaranteed to be held, at most 24 h ahead. See
+    /// [`deadline()`].
     pub fn deadline(&self) -> Moment {
         self.valid_until(self.value.waited_ms, self.value.expires_in_ms)
     }
 }
 
 impl Response<Extended> {
-    /// Returns the time until which the lock is guaranteed to be held. See [`deadline()`].
+    /// Returns the time until which the lock is guaranteed to be held, at most 24 h ahead. See
+    /// [`deadline()`].
     pub fn deadline(&self) -> Moment {
         self.valid_until(0, self.value.expires_in_ms)
     }

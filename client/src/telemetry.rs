@@ -23,7 +23,8 @@ pub trait Telemetry: Send + Sync + 'static {
     }
 }
 
-/// An event of a client. A multi-key lock is named by its first key.
+/// An event of a client. A multi-key lock is named by its first key. A pool is named by the
+/// granted member, or else by its first member.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum TelemetryEvent<'a> {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use evermind_client::{ApiKeyRequest, Client, Code, Error, HeldLock, Lease, Session, Watch};
+use evermind_client::{
+    ApiKeyRequest, Client, Code, Error, HeldLock, Lease, ReleaseOptions, Session, Watch,
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -88,7 +90,10 @@ impl Driver {
                     "fencingToken": grant.value.fencing_token, "uuid": grant.value.config.uuid }));
             }
             "extend" => {
-                let extended = client.extend(key, uuid, command.by).await?;
+                let extended = match command.lease() {
+                    Some(lease) => client.set_lease(key, uuid, lease).await?,
+                    None => client.extend(key, uuid, command.by).await?,
+                };
                 return Ok(json!({ "remaining": ms(extended.deadline().left()) }));
             }
             "get" => {
@@ -137,7 +142,14 @@ impl Driver {
                 };
                 client.create_api_key(&request).await?;
             }
-            "release" => drop(client.release(key, uuid).await?),
+            "release" => {
+                let options = ReleaseOptions {
+                    outcome: command.outcome.clone(),
+                    outcome_message: command.outcome_message.clone(),
+                    ..ReleaseOptions::default()
+                };
+                client.release_with(key, uuid, &options).await?;
+            }
             "end" => self.end(&command.of).await?,
             "cancel" => drop(self.state.lock().cancels.remove(&command.of)),
             "close" => client.close().await,
@@ -197,7 +209,7 @@ impl Driver {
                 .insert(command.id.clone(), lock.lease().clone());
         }
         let fields = json!({ "fencingToken": lock.fencing_token(), "fenceFrom": lock.fence_from(),
-            "key": lock.keys()[0], "uuid": lock.uuid(), "remaining": ms(lock.remaining()) });
+            "key": lock.key(), "uuid": lock.uuid(), "remaining": ms(lock.remaining()) });
         report(&command.id, "ok", fields);
         let mut nested: Vec<Task> = Vec::new();
         let ended = poll_fn(|context| {
@@ -218,7 +230,9 @@ impl Driver {
             tokio::spawn(call);
         }
         if command.fail {
-            return Err(Failure::of_class("routine"));
+            return Err(Failure(
+                json!({ "class": "routine", "message": "the routine failed" }),
+            ));
         }
         Ok(())
     }

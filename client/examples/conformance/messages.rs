@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Error, Mode, Wait};
+use evermind_client::{AcquireRequest, Error, JobOutcome, Mode, Wait};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,7 +17,10 @@ pub(crate) struct Command {
     pub(crate) licence_key: String,
     pub(crate) key: Option<String>,
     keys: Option<Vec<String>>,
-    lease: Option<u64>,
+    any_of: Option<Vec<String>>,
+    lease: Option<Value>,
+    pub(crate) outcome: Option<JobOutcome>,
+    pub(crate) outcome_message: String,
     wait: Value,
     pub(crate) uuid: Option<String>,
     mode: Option<Mode>,
@@ -43,6 +46,12 @@ pub(crate) struct Command {
 }
 
 impl Command {
+    /// Returns the lease, with `Duration::MAX` for "forever".
+    pub(crate) fn lease(&self) -> Option<Duration> {
+        let lease_ms = self.lease.as_ref()?.as_u64();
+        Some(lease_ms.map_or(Duration::MAX, Duration::from_millis))
+    }
+
     pub(crate) fn request(&self) -> AcquireRequest {
         let wait = match &self.wait {
             Value::Null => Wait::default(),
@@ -51,7 +60,9 @@ impl Command {
         AcquireRequest {
             key: self.key.clone(),
             keys: self.keys.clone(),
-            lease_ms: self.lease,
+            any_of: self.any_of.clone(),
+            lease_ms: self.lease.as_ref().and_then(Value::as_u64),
+            no_expiry: self.lease() == Some(Duration::MAX),
             uuid: self.uuid.clone(),
             mode: self.mode.clone(),
             limit: self.limit,

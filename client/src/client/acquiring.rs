@@ -23,6 +23,7 @@ impl Client {
         request: &AcquireRequest,
     ) -> Result<Response<Grant>, Error> {
         let keys = request.all_keys();
+        let is_pool = request.any_of.is_some();
         let mut report = Report {
             hook: Some(&self.nodes.hook),
             key: keys.first().map_or("", String::as_str),
@@ -33,6 +34,7 @@ impl Client {
             .key
             .iter_mut()
             .chain(request.keys.iter_mut().flatten())
+            .chain(request.any_of.iter_mut().flatten())
         {
             *key = self.prefix.key(key);
         }
@@ -53,6 +55,10 @@ impl Client {
             grant = Box::pin(self.wait(request, until)).await;
         }
         let grant = grant.map_err(|error| error.about(keys));
+        if is_pool && let Ok(grant) = &grant {
+            let member = keys.iter().find(|key| **key == grant.value.config.key);
+            report.key = member.map_or(report.key, String::as_str);
+        }
         report.finish(
             grant
                 .as_ref()
@@ -118,14 +124,28 @@ impl Client {
         until: Moment,
     ) -> Result<Response<Grant>, Error> {
         let timeout = self.nodes.timeout;
+        let pool = request.any_of.clone();
         let (mut queued, call) = QueuedAcquire::new(request, Moment::now(), timeout);
         if self.role == Role::Candidate {
             queued.set_candidate();
         }
-        parse(
-            self.send_until(call, Some(queued), until.plus(timeout))
-                .await?,
-        )
+        let reply = self
+            .send_until(call, Some(queued), until.plus(timeout))
+            .await?;
+        let Some(pool) = pool else {
+            return parse(reply);
+        };
+        let (endpoint, status) = (reply.endpoint.clone(), reply.status);
+        let grant = parse::<Grant>(reply)?;
+        if pool.contains(&self.prefix.key(&grant.value.config.key)) {
+            return Ok(grant);
+        }
+        let why = "the grant names no member of the pool".to_owned();
+        Err(Error::UnexpectedResponse {
+            endpoint,
+            status,
+            why,
+        })
     }
 }
 

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use evermind_protocol::{Code, Grant};
+use evermind_protocol::{Code, Grant, LONG_LEASE_MS_MAX};
 
 use super::renewal::{Renew, due_at, renewing};
 use crate::client::Client;
-use crate::clock::Moment;
+use crate::clock::{Moment, TRUST_MAX, as_ms, deadline};
 use crate::error::{Error, Loss};
 use crate::response::Response;
 
-/// The maximum remaining lease to extend to: 1 min below the server's limit of 24 h.
-const LENGTH_MAX: Duration = Duration::from_mins(24 * 60 - 1);
+/// The distance that the remaining lease keeps from the server's limit: 24 h, or 366 days.
+const HEADROOM: Duration = Duration::from_mins(1);
+/// A lease below this length that is lost at once was probably meant in another unit.
+const LENGTH_SHORT: Duration = Duration::from_secs(1);
 /// The minimum time that the first extension of a late grant may take.
 const FIRST_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
@@ -23,6 +25,8 @@ pub(super) struct Extender {
     length: Duration,
     /// The estimated end of the lease. It determines the next extension, never the deadline.
     expires: Moment,
+    /// The earliest end of the lease. Unlike the deadline, it can be more than 24 h ahead.
+    earliest_end: Moment,
 }
 
 impl Extender {
@@ -33,6 +37,7 @@ impl Extender {
         grant: &Response<Grant>,
     ) -> Self {
         let expires_in = Duration::from_millis(grant.value.expires_in_ms);
+        let waited = Duration::from_millis(grant.value.waited_ms);
         Self {
             client: renewing(client, length),
             key: grant.value.config.key.clone(),
@@ -40,6 +45,7 @@ impl Extender {
             fencing_token: grant.value.fencing_token,
             length,
             expires: grant.received.plus(expires_in),
+            earliest_end: deadline(grant.sent, waited, expires_in),
         }
     }
 
@@ -56,7 +62,7 @@ impl Extender {
             match tokio::time::timeout(timeout, self.renew()).await {
                 Ok(Ok(extended)) => deadline = extended,
                 Ok(Err(error)) => match error.to_loss(Some(&self.key)) {
-                    Some(loss) => return Err(loss.into()),
+                    Some(loss) => return Err(self.lost_at_once(loss.code, loss.reason)),
                     None => reason = error.to_string(),
                 },
                 Err(_) => {}
@@ -65,7 +71,15 @@ impl Extender {
         if Moment::now() < deadline {
             return Ok(deadline);
         }
-        Err(self.lost(None, reason))
+        Err(self.lost_at_once(None, reason))
+    }
+
+    fn lost_at_once(&self, code: Option<Code>, mut reason: String) -> Error {
+        if self.length < LENGTH_SHORT {
+            let length_ms = self.length.as_millis();
+            reason = format!("{reason}; a lease of {length_ms} ms is too short to be kept");
+        }
+        self.lost(code, reason)
     }
 
     fn lost(&self, code: Option<Code>, reason: String) -> Error {
@@ -77,12 +91,20 @@ impl Extender {
 impl Renew for Extender {
     async fn renew(&mut self) -> Result<Moment, Error> {
         let extend = |by_ms| self.client.extend(&self.key, &self.uuid, by_ms);
-        let expected = Moment::now().plus(self.length).max(self.expires);
+        let began = Moment::now();
+        let expected = began.plus(self.length).max(self.expires);
         let mut outcome = extend(extend_by_ms(self.length, self.expires.left())).await;
         if let Err(Error::Refused(problem)) = &outcome
             && let Some(left_ms @ 1..) = problem.max_hold_left_ms
         {
             outcome = extend(left_ms).await;
+        }
+        // Only the holder gets this refusal, so it confirms a long lease that cannot grow.
+        if self.length > TRUST_MAX
+            && self.earliest_end.left() > HEADROOM
+            && matches!(&outcome, Err(error) if error.code() == Some(&Code::MaxHold))
+        {
+            return Ok(deadline(began, Duration::ZERO, TRUST_MAX).min(self.earliest_end));
         }
         let extended = outcome?;
         if extended.value.fencing_token != self.fencing_token {
@@ -91,6 +113,7 @@ impl Renew for Extender {
         }
         let expires_in = Duration::from_millis(extended.value.expires_in_ms);
         self.expires = estimate_end(expected, &extended, expires_in);
+        self.earliest_end = deadline(extended.sent, Duration::ZERO, expires_in);
         Ok(extended.deadline())
     }
 }
@@ -106,14 +129,18 @@ fn estimate_end<T>(expected: Moment, response: &Response<T>, expires_in: Duratio
 
 /// Returns the ms that bring the lease back to its full length; at least 1, the API's minimum.
 fn extend_by_ms(length: Duration, remaining: Duration) -> u64 {
-    let used = length.min(LENGTH_MAX).saturating_sub(remaining);
-    u64::try_from(used.as_millis()).unwrap_or(u64::MAX).max(1)
+    let limit = if length > TRUST_MAX {
+        Duration::from_millis(LONG_LEASE_MS_MAX)
+    } else {
+        TRUST_MAX
+    };
+    let full = length.min(limit.saturating_sub(HEADROOM));
+    as_ms(full.saturating_sub(remaining)).max(1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::deadline;
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -156,5 +183,12 @@ mod tests {
     fn an_extension_adds_at_most_one_lease_and_stays_below_24_hours() {
         assert_eq!(extend_by_ms(ms(9_000), ms(0)), 9_000);
         assert_eq!(extend_by_ms(ms(86_400_000), ms(0)), 86_340_000);
+    }
+
+    #[test]
+    fn a_long_lease_is_restored_to_its_length_and_stays_below_366_days() {
+        assert_eq!(extend_by_ms(ms(1 << 33), ms((1 << 33) - 60_000)), 60_000);
+        let year = LONG_LEASE_MS_MAX;
+        assert_eq!(extend_by_ms(ms(year), ms(year - 90_000)), 30_000);
     }
 }

@@ -11,10 +11,11 @@ use tokio::task::JoinHandle;
 use super::holder::Holder;
 use super::lease::Lease;
 use super::monitor::Monitor;
-use super::release::ReleaseOptions;
+use super::release::ReleasePlan;
 use crate::client::Client;
 use crate::clock::Moment;
 use crate::error::{Error, Loss};
+use crate::release_options::ReleaseOptions;
 
 const RELEASED: &str = "it was released";
 
@@ -29,12 +30,20 @@ pub struct HeldLock {
     lease: Lease,
 }
 
+/// Returns the keys that `grant` holds: the member of a pool, or else all keys of the request.
+pub(super) fn granted_keys<'a>(request: &'a AcquireRequest, grant: &'a Grant) -> &'a [String] {
+    match request.any_of {
+        Some(_) => std::slice::from_ref(&grant.config.key),
+        None => request.all_keys(),
+    }
+}
+
 impl HeldLock {
     pub(super) fn new(request: &AcquireRequest, grant: &Grant, lease: Lease) -> Self {
         // A semaphore's tokens do not order its holders.
         let lowest = request.limit.map_or(grant.fencing_token, |_| 0);
         Self {
-            keys: request.all_keys().to_vec(),
+            keys: granted_keys(request, grant).to_vec(),
             uuid: request.uuid.clone().unwrap_or_default(),
             fencing_token: grant.fencing_token,
             fence_from: grant.fence_from.unwrap_or(lowest),
@@ -42,7 +51,12 @@ impl HeldLock {
         }
     }
 
-    /// Returns the keys of the lock, in the order of the request and without duplicates.
+    /// Returns the key of the lock: the granted member of a pool, or the first of several keys.
+    pub fn key(&self) -> &str {
+        self.keys.first().map_or("", String::as_str)
+    }
+
+    /// Returns the keys that are held, in the order of the request and without duplicates.
     pub fn keys(&self) -> &[String] {
         &self.keys
     }
@@ -105,7 +119,9 @@ impl fmt::Debug for HeldLock {
 pub struct LockGuard {
     lock: HeldLock,
     /// Sends the options of the release to the task. Dropping it releases with the defaults.
-    release: Option<oneshot::Sender<ReleaseOptions>>,
+    release: Option<oneshot::Sender<ReleasePlan>>,
+    /// True if a routine runs under the lock. A drop then means that the routine did not return.
+    pub(super) is_scoped: bool,
     task: JoinHandle<Result<(), Error>>,
 }
 
@@ -128,20 +144,20 @@ impl LockGuard {
         let (release, released) = oneshot::channel();
         let (lease, closed) = (lock.lease.clone(), client.until_closed());
         let mut monitor = Monitor::new(client, lease.clone());
-        let key = lock.keys.first().cloned();
+        let key = lock.key().to_owned();
         // On the heap, because each future that passes it on would have room for a copy.
         let upkeep = Box::pin(upkeep);
         let task = tokio::spawn(async move {
-            let options = monitor.run(upkeep, released, closed).await;
-            let options = options.and_then(Result::ok).unwrap_or_default();
+            let plan = monitor.run(upkeep, released, closed).await;
+            let plan = plan.and_then(Result::ok).unwrap_or_default();
             if uuid == Uuid::Adopted && !lease.was_given_up() {
                 holder.forget();
                 return Ok(());
             }
-            let outcome = holder.release(options).await;
+            let outcome = holder.release(&key, plan).await;
             // The cluster may have ended the lock since its last renewal.
             if let Err(error) = &outcome
-                && let Some(loss) = error.to_loss(key.as_deref())
+                && let Some(loss) = error.to_loss(Some(&key))
                 && lease.loss().is_some_and(|end| end.reason == RELEASED)
             {
                 monitor.report(&loss);
@@ -151,6 +167,7 @@ impl LockGuard {
         Self {
             lock,
             release: Some(release),
+            is_scoped: false,
             task,
         }
     }
@@ -168,38 +185,46 @@ impl LockGuard {
         self.release_after(Duration::ZERO).await
     }
 
-    /// Releases the lock, but keeps it closed to all clients for `after` (up to 24 h), or until its
-    /// lease or its session ends if that is earlier. Does not wait for that time.
+    /// Releases the lock, but keeps it closed to all clients for `after` (up to 366 days), or until
+    /// its lease or its session ends if that is earlier. Does not wait for that time.
     ///
     /// # Errors
     ///
     /// The errors of [`LockGuard::release`].
     pub async fn release_after(self, after: Duration) -> Result<(), Error> {
-        self.release_with(ReleaseOptions {
-            after,
-            pending: None,
-        })
-        .await
+        self.release_with(ReleaseOptions::default().with_after(after))
+            .await
+    }
+
+    /// Releases the lock, and records the outcome in `options` in the lock's history.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`LockGuard::release`].
+    pub async fn release_with(self, options: ReleaseOptions) -> Result<(), Error> {
+        let pending = None;
+        self.finish(ReleasePlan { options, pending }).await
     }
 
     /// Releases the lock of a scoped call. If the leader accepts the release, the guard's task
     /// waits for the confirmation alone.
-    pub(super) async fn end_scope(self, client: &Client) -> Result<(), Error> {
+    pub(super) async fn end_scope(
+        self,
+        client: &Client,
+        options: ReleaseOptions,
+    ) -> Result<(), Error> {
         let may_ask = client.releases_async && self.lock.lease.loss().is_none();
         let keys = self.lock.keys.iter().map(|key| client.prefix.key(key));
-        let options = ReleaseOptions {
-            after: Duration::ZERO,
-            pending: may_ask.then(|| client.nodes.shared.pending_releases.add(keys.collect())),
-        };
-        self.release_with(options).await
+        let pending = may_ask.then(|| client.nodes.shared.pending_releases.add(keys.collect()));
+        self.finish(ReleasePlan { options, pending }).await
     }
 
-    async fn release_with(mut self, options: ReleaseOptions) -> Result<(), Error> {
+    async fn finish(mut self, plan: ReleasePlan) -> Result<(), Error> {
         let earlier = self.lock.lease.loss();
         self.lock.lease.give_up(RELEASED);
-        let acceptance = options.acceptance();
+        let acceptance = plan.acceptance();
         if let Some(release) = self.release.take() {
-            let _ = release.send(options);
+            let _ = release.send(plan);
         }
         let accepted = async {
             match acceptance {
@@ -212,7 +237,7 @@ impl LockGuard {
             () = accepted => Ok(()),
             outcome = &mut self.task => outcome.unwrap_or(Err(Error::Closed)),
         };
-        let key = self.lock.keys.first().map(String::as_str);
+        let key = Some(self.lock.key());
         match earlier.or_else(|| outcome.as_ref().err()?.to_loss(key)) {
             Some(loss) => Err(loss.into()),
             None => outcome,
@@ -237,5 +262,18 @@ impl Deref for LockGuard {
 impl Drop for LockGuard {
     fn drop(&mut self) {
         self.lock.lease.give_up(RELEASED);
+        if self.is_scoped
+            && let Some(release) = self.release.take()
+        {
+            let cause = if std::thread::panicking() {
+                "panic"
+            } else {
+                "cancelled"
+            };
+            let _ = release.send(ReleasePlan {
+                options: ReleaseOptions::failure(cause),
+                pending: None,
+            });
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use evermind_protocol::{AcquireRequest, Grant};
 use tokio::runtime::Handle;
 
-use super::release::{Persistence, Release, ReleaseOptions, Target};
+use super::release::{Persistence, Release, ReleasePlan, Target};
 use crate::client::Client;
 use crate::error::Error;
 use crate::operations::Pinned;
@@ -52,6 +52,7 @@ impl Holder {
         let lease = match request.lease_ms {
             Some(lease_ms) => Duration::from_millis(lease_ms),
             None if request.session.is_some() => TTL_MAX,
+            None if request.no_expiry => Duration::MAX,
             None => LEASE_DEFAULT,
         };
         // With the client id of the acquire, the release tells the cluster that the acquire is
@@ -83,12 +84,15 @@ impl Holder {
         self.release = None;
     }
 
-    /// Releases the lock: see [`Release::send`].
-    pub(super) async fn release(mut self, options: ReleaseOptions) -> Result<(), Error> {
+    /// Releases the lock, whose key is `granted`: see [`Release::send`].
+    pub(super) async fn release(mut self, granted: &str, plan: ReleasePlan) -> Result<(), Error> {
         let Some(mut release) = self.release.take() else {
             return Ok(());
         };
-        release.options = options;
+        release.plan = plan;
+        if let Target::Lock { key, .. } = &mut release.target {
+            granted.clone_into(key);
+        }
         // The acquire was answered, and its client id may have been idle for too long since.
         release.client.nodes.pinned = None;
         Arc::new(release).send().await

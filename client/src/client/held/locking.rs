@@ -1,19 +1,21 @@
 //! Acquires locks that renew themselves.
 
+use std::any::type_name;
 use std::time::Duration;
 
 use evermind_protocol::{AcquireRequest, Grant};
 
 use super::extender::Extender;
-use super::guard::{HeldLock, LockGuard, Uuid};
+use super::guard::{HeldLock, LockGuard, Uuid, granted_keys};
 use super::holder::Holder;
 use super::lease::Lease;
 use super::release::Persistence;
 use super::{nested, renewal};
 use crate::client::{Client, normalized};
 use crate::clock::Moment;
-use crate::error::Error;
+use crate::error::{Error, Loss};
 use crate::holder::new_uuid;
+use crate::release_options::ReleaseOptions;
 use crate::response::Response;
 
 impl Client {
@@ -73,6 +75,9 @@ impl Client {
     /// routine, which should watch [`HeldLock::lost`]. The call returns as soon as the leader has
     /// [accepted](Client::with_async_release) the release.
     ///
+    /// The lock's history records whether the routine succeeded. For a failure it has the name of
+    /// the type `E`, but not the error's text, which could contain secrets.
+    ///
     /// # Errors
     ///
     /// The errors of [`Client::lock`]; then the routine's own error; then [`Error::Lost`] if the
@@ -108,7 +113,7 @@ impl Client {
         let uuid = request.uuid.as_deref().unwrap_or_default();
         let mut extender = Extender::new(self, uuid, length, grant);
         let deadline = extender.confirm(grant.deadline(), limit).await?;
-        let key = request.all_keys().first().cloned();
+        let key = granted_keys(request, &grant.value).first().cloned();
         let lease = Lease::new(key, deadline, &self.nodes.shared.timer);
         let lock = HeldLock::new(request, &grant.value, lease.clone());
         let holder = match holder {
@@ -147,16 +152,22 @@ pub(super) fn as_new_holder(
 pub(super) async fn run<T, E, F>(
     client: &Client,
     request: &AcquireRequest,
-    guard: LockGuard,
+    mut guard: LockGuard,
     routine: impl FnOnce(HeldLock) -> F,
 ) -> Result<T, E>
 where
     E: From<Error>,
     F: Future<Output = Result<T, E>>,
 {
+    guard.is_scoped = true;
     let lock = HeldLock::clone(&guard);
     let outcome = nested::under(client, request, lock.clone(), routine(lock)).await;
-    match (outcome, guard.end_scope(client).await) {
+    let options = match outcome {
+        Err(_) => ReleaseOptions::failure(type_name::<E>()),
+        Ok(_) if guard.lease().loss().is_some() => ReleaseOptions::failure(type_name::<Loss>()),
+        Ok(_) => ReleaseOptions::success(),
+    };
+    match (outcome, guard.end_scope(client, options).await) {
         (Ok(_), Err(lost @ Error::Lost(_))) => Err(lost.into()),
         (outcome, _) => outcome,
     }

@@ -62,6 +62,10 @@ pub(super) fn check(client: &Client, request: &AcquireRequest) -> Result<(), Err
                 None => own.any(|outer| !outer.is_shared || request.mode != Some(Mode::Shared)),
             }
         };
+        let mut members = request.any_of.iter().flatten();
+        if members.any(|member| !is_blocked(&member)) {
+            return None;
+        }
         request.all_keys().iter().find(is_blocked).cloned()
     });
     match blocked {

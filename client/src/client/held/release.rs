@@ -17,6 +17,7 @@ use crate::acceptance::{Acceptance, PendingRelease};
 use crate::client::{Client, Role, parse};
 use crate::clock::Moment;
 use crate::error::Error;
+use crate::release_options::ReleaseOptions;
 use crate::telemetry::TelemetryEvent;
 use crate::time_limit::within;
 
@@ -26,7 +27,7 @@ const TRY_MIN: Duration = Duration::from_secs(2);
 type Attempt = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 pub(super) enum Target {
-    /// One key is enough to release a multi-key lock.
+    /// One key is enough to release a multi-key lock, or any member of a pool.
     Lock {
         key: String,
         uuid: String,
@@ -52,14 +53,13 @@ pub(in crate::client) enum Persistence {
 
 /// The holder's choices for the release of a lock.
 #[derive(Default)]
-pub(super) struct ReleaseOptions {
-    /// The time for which the lock stays closed.
-    pub(super) after: Duration,
+pub(super) struct ReleasePlan {
+    pub(super) options: ReleaseOptions,
     /// Set if the leader may accept the release before its commit.
     pub(super) pending: Option<PendingRelease>,
 }
 
-impl ReleaseOptions {
+impl ReleasePlan {
     pub(super) fn acceptance(&self) -> Option<Acceptance> {
         Some(self.pending.as_ref()?.acceptance.clone())
     }
@@ -68,8 +68,8 @@ impl ReleaseOptions {
 /// The release of a lock, or the close of a session.
 pub(super) struct Release {
     pub(super) client: Client,
-    pub(super) options: ReleaseOptions,
-    target: Target,
+    pub(super) plan: ReleasePlan,
+    pub(super) target: Target,
     persistence: Persistence,
     /// The holder's trace, which the task that sends the release does not inherit.
     traceparent: Option<HeaderValue>,
@@ -85,7 +85,7 @@ impl Release {
                 role: Role::Cleanup,
                 ..client.clone()
             },
-            options: ReleaseOptions::default(),
+            plan: ReleasePlan::default(),
             target,
             persistence,
             traceparent: client.nodes.hook.traceparent(),
@@ -102,7 +102,7 @@ impl Release {
             Persistence::Lease(length) => length.max(TRY_MIN),
             Persistence::Session { .. } => Duration::MAX,
         });
-        let acceptance = self.options.acceptance();
+        let acceptance = self.plan.acceptance();
         let mut attempt: Attempt = Box::pin(Arc::clone(&self).attempt(until, acceptance));
         let (outcome, running) = match within(patience, &mut attempt).await {
             Some(outcome) => (outcome, None),
@@ -125,7 +125,7 @@ impl Release {
         let client = &self.client;
         match &self.target {
             Target::Lock { key, uuid } => {
-                let mut call = client.release_call(key, uuid, self.options.after);
+                let mut call = client.release_call(key, uuid, &self.plan.options);
                 call.acceptances.extend(acceptance);
                 call.traceparent.clone_from(&self.traceparent);
                 let released = parse::<Released>(client.send_until(call, None, until).await?);

@@ -136,7 +136,7 @@ impl Session {
     }
 
     /// Acquires a lock that is held until its guard is released or dropped, or the session ends.
-    /// The request's `lease_ms` and `session` are ignored, and a uuid gets a unique suffix.
+    /// The request's lease and `session` are ignored, and a uuid gets a unique suffix.
     ///
     /// The guard also signals a loss when `max_hold_ms` has passed, and when a keep-alive reports a
     /// forced release. If the future is dropped or the outcome is unknown, the session releases the
@@ -148,6 +148,7 @@ impl Session {
     pub async fn lock(&self, request: &AcquireRequest) -> Result<LockGuard, Error> {
         let mut request = locking::as_new_holder(&self.client, request.clone())?;
         (request.lease_ms, request.session) = (None, Some(self.id.clone()));
+        request.no_expiry = false;
         let began = Moment::now();
         let session = Persistence::Session {
             lease: self.lease.clone(),

@@ -195,3 +195,33 @@ async fn a_scoped_call_ends_at_the_acceptance_and_the_close_at_the_commit() {
     assert!(pending.accepted(&keys).is_empty());
     assert!(!release.may_be_overtaken().await);
 }
+
+#[tokio::test]
+async fn a_routine_that_is_cancelled_has_failed() {
+    let node = Node::new(granting()).await;
+    let client = client(&[&node]);
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let request = AcquireRequest::new("k", LONG);
+    let routine = |_| {
+        started.send(()).unwrap();
+        std::future::pending::<Result<(), Error>>()
+    };
+    tokio::select! {
+        _ = client.with_lock(&request, routine) => panic!("the routine never returns"),
+        _ = has_started => {}
+    }
+    client.close().await;
+    let release = node.seen().pop().unwrap().body;
+    assert_eq!(release["outcome"], "failure");
+    assert_eq!(release["outcomeMessage"], "cancelled");
+}
+
+#[tokio::test]
+async fn a_refusal_at_the_maximum_hold_does_not_prolong_a_long_lease() {
+    // With 10 min left of a lease of 2^32 ms, the first extension is due at once.
+    let refusal = Step::Answer(409, r#"{"code":"max_hold","maxHoldLeft":0}"#);
+    let node = Node::new(vec![Step::Answer(200, LONG_GRANT), refusal]).await;
+    let request = AcquireRequest::new("k", Duration::from_millis(1 << 32));
+    let lock = client(&[&node]).lock(&request).await.unwrap();
+    assert!((LONG / 2..LONG).contains(&lock.remaining()));
+}

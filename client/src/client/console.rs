@@ -1,0 +1,24 @@
+//! Logins to the web console.
+
+use evermind_protocol::ConsoleTicket;
+use http::Method;
+
+use super::{Call, Client, encode, parse};
+use crate::error::Error;
+
+impl Client {
+    /// Returns an address that opens the web console, logged in with this client's credentials. It
+    /// is a secret, and works once, within 1 minute.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the credentials are rejected. A node of 0.2.0 responds with the status 404 or 405.
+    pub async fn console_login_url(&self) -> Result<String, Error> {
+        let reply = self
+            .send(Call::new(Method::POST, "/console/ticket"))
+            .await?;
+        let endpoint = reply.endpoint.clone();
+        let ticket = parse::<ConsoleTicket>(reply)?.value.ticket;
+        Ok(format!("{endpoint}/console/#ticket={}", encode(&ticket)))
+    }
+}

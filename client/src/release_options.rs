@@ -1,0 +1,58 @@
+//! The options of a release.
+
+use std::time::Duration;
+
+use evermind_protocol::{JobOutcome, OUTCOME_MESSAGE_BYTES_MAX, ReleaseRequest};
+
+use crate::clock::as_ms;
+
+/// The options of a release. The default frees the lock at once, and records no outcome.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReleaseOptions {
+    /// The time for which the lock stays closed to all clients, up to 366 days. It ends earlier if
+    /// the lease or the session ends.
+    pub after: Duration,
+    /// The result of the work, for the lock's history. A cluster below version 3 does not record it.
+    pub outcome: Option<JobOutcome>,
+    /// A note on `outcome`, which every reader of the lock can see. It is cut to 256 bytes, and
+    /// control characters become spaces. It is ignored if it is empty, or without `outcome`.
+    pub outcome_message: String,
+}
+
+impl ReleaseOptions {
+    /// Returns options that record a success.
+    pub fn success() -> Self {
+        Self {
+            outcome: Some(JobOutcome::Success),
+            ..Self::default()
+        }
+    }
+
+    /// Returns options that record a failure, with a [message](Self::outcome_message).
+    pub fn failure(message: impl Into<String>) -> Self {
+        Self {
+            outcome: Some(JobOutcome::Failure),
+            outcome_message: message.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Keeps the lock closed to all clients for `after` (up to 366 days), within its lease.
+    #[must_use]
+    pub fn with_after(self, after: Duration) -> Self {
+        Self { after, ..self }
+    }
+
+    pub(crate) fn request(&self, key: String, uuid: &str) -> ReleaseRequest {
+        let mut message = self.outcome_message.replace(char::is_control, " ");
+        message.truncate(message.floor_char_boundary(OUTCOME_MESSAGE_BYTES_MAX));
+        ReleaseRequest {
+            key: Some(key),
+            uuid: uuid.to_owned(),
+            after_ms: Some(as_ms(self.after)).filter(|ms| *ms > 0),
+            outcome: self.outcome.clone(),
+            outcome_message: (self.outcome.is_some() && !message.is_empty()).then_some(message),
+            ..ReleaseRequest::default()
+        }
+    }
+}
