@@ -5,6 +5,7 @@ pub(crate) mod elect;
 mod explain;
 mod force;
 mod history;
+mod hold;
 mod list;
 pub(crate) mod owner;
 pub(crate) mod run;
@@ -19,10 +20,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, Response, Wait};
+use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, ReleaseOptions, Response, Wait};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
-use humantime::parse_duration;
 
 use self::share::ShareArgs;
 use crate::cli::client_error::{to_failure, to_failure_of_force};
@@ -53,7 +53,7 @@ enum Command {
         #[command(flatten)]
         common: ClientArgs,
     },
-    /// Extend the lease of a lock
+    /// Extend the lease of a lock, or set its remaining time
     Extend {
         /// Name of the lock
         key: String,
@@ -61,8 +61,12 @@ enum Command {
         #[arg(long)]
         uuid: String,
         /// Time to add to the remaining lease, for example 10s
-        #[arg(long, value_parser = parse_duration, value_name = "TIME")]
-        by: Duration,
+        #[arg(long, value_parser = duration::parse_length, value_name = "TIME")]
+        #[arg(required_unless_present = "lease", conflicts_with = "lease")]
+        by: Option<Duration>,
+        /// New remaining lease, shorter or longer: up to 366d, or `forever`
+        #[arg(long, value_parser = duration::parse_lease, value_name = "TIME")]
+        lease: Option<Duration>,
         #[command(flatten)]
         common: ClientArgs,
     },
@@ -73,13 +77,21 @@ enum Command {
         /// Holder uuid, as printed by `lock acquire`
         #[arg(long)]
         uuid: String,
-        /// Release the lock now, but let no client acquire it for this long (up to 24h) or until
+        /// Release the lock now, but let no client acquire it for this long (up to 366d) or until
         /// its lease expires, whichever comes first; the command returns immediately
-        #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+        #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
         after: Option<Duration>,
+        /// Result of the work, for the lock's history
+        #[arg(long, value_parser = ["success", "failure"])]
+        outcome: Option<String>,
+        /// Note on the outcome; cut to 256 bytes
+        #[arg(long, value_name = "TEXT", requires = "outcome")]
+        message: Option<String>,
         #[command(flatten)]
         common: ClientArgs,
     },
+    Hold(hold::Hold),
+    Unhold(hold::Unhold),
     /// Show a lock's holders and queue, what the holders wait for, and any deadlock
     Show {
         /// Allow a stale read from the node's local state; shows only the holders
@@ -118,8 +130,12 @@ struct AcquireArgs {
     /// atomically
     #[arg(required = true, value_name = "KEY")]
     keys: Vec<String>,
-    /// Time after which the lock expires unless it is extended, up to 24h
-    #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
+    /// Acquire only one of the locks, whichever is free first; up to 64 names
+    #[arg(long, conflicts_with_all = ["shared", "limit"])]
+    any_of: bool,
+    /// Time after which the lock expires unless it is extended: up to 366d, or `forever`. More than
+    /// 24h needs an exclusive lock and the permission `hold`
+    #[arg(long, value_parser = duration::parse_lease, value_name = "TIME", default_value = "10s")]
     lease: Duration,
     /// Maximum time to wait if the lock is held, or `forever`; 0 fails immediately [default: 5s]
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
@@ -129,10 +145,10 @@ struct AcquireArgs {
     #[arg(long, value_name = "N")]
     retry_attempts: Option<u32>,
     /// Delay before each retry
-    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
     retry_delay: Option<Duration>,
     /// Maximum random delay added to each retry
-    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
     retry_jitter: Option<Duration>,
     /// Grant the lock in order of arrival
     #[arg(long)]
@@ -170,10 +186,9 @@ impl AcquireArgs {
                 retry_jitter_ms: jitter.map_or(api.retry_jitter_ms, duration::as_ms),
             },
         };
-        let is_multi_key = self.keys.len() != 1;
         AcquireRequest {
-            key: self.keys.first().filter(|_| !is_multi_key).cloned(),
-            keys: is_multi_key.then(|| self.keys.clone()),
+            keys: (!self.any_of).then(|| self.keys.clone()),
+            any_of: self.any_of.then(|| self.keys.clone()),
             lease_ms: Some(duration::as_ms(self.lease)),
             uuid: self.uuid.clone(),
             fifo: self.fifo,
@@ -193,6 +208,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.command {
         Command::Run(args) => single_threaded()?.block_on(run::run(args)),
         Command::Show { target, stale } => explain::run(target, *stale),
+        Command::Hold(args) => hold::hold(args),
+        Command::Unhold(args) => hold::unhold(args),
         Command::Break(args) => force::run(args),
         Command::Watch(args) => single_threaded()?.block_on(watch::run(args)),
         Command::Watchdog => run::watchdog::run(),
@@ -242,29 +259,59 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
             let grant = response.value;
             let fence = grant.fence_from;
             let fence = fence.map_or_else(String::new, |from| format!("fence  from {from}\n"));
+            let keys = if lock.any_of {
+                grant.config.key
+            } else {
+                lock.keys.join(", ")
+            };
             let text = format!(
-                "acquired {}\nuuid   {}\ntoken  {}\n{fence}lease  {} left\n",
-                request.all_keys().join(", "),
+                "acquired {keys}\nuuid   {}\ntoken  {}\n{fence}{}",
                 grant.config.uuid,
                 grant.fencing_token,
-                duration::show(grant.expires_in_ms)
+                show::lease_line(grant.expires_in_ms, grant.no_expiry)
             );
             (response.body, text)
         }
-        Command::Extend { key, uuid, by, .. } => {
-            let extension = client.extend(key, uuid, duration::as_ms(*by));
+        Command::Extend {
+            key,
+            uuid,
+            by,
+            lease,
+            ..
+        } => {
+            let extension = async {
+                match lease {
+                    Some(lease) => client.set_lease(key, uuid, *lease).await,
+                    None => {
+                        client
+                            .extend(key, uuid, by.map_or(0, duration::as_ms))
+                            .await
+                    }
+                }
+            };
             let response = progress::wait_for(client, NO_RESPONSE_YET, extension).await?;
-            let left = duration::show(response.value.expires_in_ms);
+            let extended = response.value;
             let text = format!(
-                "extended {key}\ntoken  {}\nlease  {left} left\n",
-                response.value.fencing_token
+                "extended {key}\ntoken  {}\n{}",
+                extended.fencing_token,
+                show::lease_line(extended.expires_in_ms, extended.no_expiry)
             );
             (response.body, text)
         }
         Command::Release {
-            key, uuid, after, ..
+            key,
+            uuid,
+            after,
+            outcome,
+            message,
+            ..
         } => {
-            let release = client.release_after(key, uuid, after.unwrap_or_default());
+            let options = ReleaseOptions {
+                after: after.unwrap_or_default(),
+                outcome: outcome.clone().map(Into::into),
+                outcome_message: message.clone().unwrap_or_default(),
+            };
+            let release = client.release_with(key, uuid, &options);
             let response = progress::wait_for(client, NO_RESPONSE_YET, release).await?;
             let closed = after.map_or_else(String::new, |after| {
                 let after = duration::show(duration::as_ms(after));

@@ -30,6 +30,7 @@ pub use access::{Access, AuditFile, MetricsAccess};
 pub use admission::slots::{CLOSING_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX};
 pub use backend::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 pub use contract::admin_tokens::{AdminTokens, InvalidTokens};
+pub use contract::dates::parse as parse_date;
 pub use contract::secrets::{BOOTSTRAP_IDENTITY, Secret, SecretKind, chosen_key_fault, hash};
 pub use limits::Limits;
 pub use metrics::gauges::Gauges;

@@ -183,7 +183,9 @@ pub(super) async fn waiters(client: &Client, args: &Waiters) -> Result<Found, Er
 
 pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
     // Free locks are reserved for a multi-key waiter, so its other keys explain why it still waits.
-    let has_keys = waiters.iter().any(|waiter| waiter.keys.is_some());
+    let has_keys = waiters
+        .iter()
+        .any(|waiter| waiter.keys.is_some() || waiter.any_of.is_some());
     let row = |waiter: &WaiterInfo| {
         let mut row = vec![
             waiter.ticket.to_string(),
@@ -193,6 +195,7 @@ pub(super) fn waiters_table(waiters: &[WaiterInfo]) -> String {
             if waiter.fifo { "yes" } else { "no" }.to_owned(),
         ];
         let keys = waiter.keys.as_ref().map(|keys| keys.join(", "));
+        let keys = keys.or_else(|| Some(format!("any of {}", waiter.any_of.as_ref()?.join(", "))));
         row.extend(has_keys.then(|| shown(keys.as_deref())));
         row
     };

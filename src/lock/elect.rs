@@ -7,7 +7,6 @@ use std::time::Duration;
 use evermind_client::{EventType, LeaderChange};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
-use humantime::parse_duration;
 
 use super::AcquireArgs;
 use super::admin::shown;
@@ -16,7 +15,7 @@ use super::share::ShareArgs;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 use crate::cli::help;
-use crate::cli::{output, progress};
+use crate::cli::{duration, output, progress};
 
 /// Elect a leader and run a command only on the leader
 ///
@@ -36,7 +35,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
     /// Leader's lease: the maximum time until another candidate replaces a failed leader
-    #[arg(long, value_parser = parse_duration, value_name = "TIME", default_value = "10s")]
+    #[arg(long, value_parser = duration::parse_length, value_name = "TIME", default_value = "10s")]
     lease: Duration,
     /// Print the current leader and every leader change, without becoming a candidate
     #[arg(long, conflicts_with_all = ["command", "value", "lease", "grace", "linger", "pass_api_key"])]
@@ -67,6 +66,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode, Failure> {
     let lock = AcquireArgs {
         share: ShareArgs::default(),
         keys: vec![args.name],
+        any_of: false,
         lease: args.lease,
         wait: Some(Duration::MAX),
         retry_attempts: None,

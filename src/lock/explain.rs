@@ -46,7 +46,8 @@ async fn read(client: &Client, target: &Target, is_stale: bool) -> Result<Output
     let is_explained = !is_stale && !target.scope.json;
     match lock {
         Ok(lock) => {
-            let mut text = show::one(&lock.value) + &metadata(&lock.value);
+            let mut text =
+                show::one(&lock.value) + &kind(target, &lock.value) + &metadata(&lock.value);
             if is_explained {
                 text += &explain(client, target, lock.value.waiting).await;
             }
@@ -89,6 +90,19 @@ async fn explain(client: &Client, target: &Target, waiting: u64) -> String {
         String::new()
     };
     queue.unwrap_or_else(warn) + &blockers.unwrap_or_else(warn)
+}
+
+/// Describes a hold, and the pool from which a lock was granted.
+fn kind(target: &Target, lock: &LockInfo) -> String {
+    let mut text = String::new();
+    if lock.hold {
+        let unhold = command(target, "unhold", &lock.key);
+        let _ = writeln!(text, "\nThis is a hold. To end it: {unhold}");
+    }
+    if let Some(pool) = &lock.any_of {
+        let _ = writeln!(text, "\nPool: {}", pool.join(", "));
+    }
+    text
 }
 
 fn metadata(lock: &LockInfo) -> String {
@@ -200,7 +214,7 @@ fn name(party: &WaitParty) -> String {
 }
 
 /// Returns a `lock` command that is safe to paste: another client has chosen the key.
-fn command(target: &Target, verb: &str, key: &str) -> String {
+pub(super) fn command(target: &Target, verb: &str, key: &str) -> String {
     let identity = target.scope.identity.as_deref();
     let identity = identity.map(|identity| format!(" --identity {}", quote(identity)));
     let end = if key.starts_with('-') { " --" } else { "" };

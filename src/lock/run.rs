@@ -23,19 +23,18 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session};
+use evermind_client::{AcquireRequest, Client, Error, LockGuard, Moment, Session, TRUST_MAX};
 use evermind_lock::limits::HOLDER_BYTES_MAX;
 use evermind_process::exit::{self, Failure};
 use evermind_process::say;
-use humantime::parse_duration;
 
 use self::held::{Begun, Held};
 use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
 use super::{AcquireArgs, session_id, waiting};
 use crate::cli::connection::Connection;
-use crate::cli::help;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::{duration, help};
 
 /// Minimum lease. Round trips to the cluster would use up too much of a shorter lease.
 const LEASE_MIN: Duration = Duration::from_secs(1);
@@ -51,7 +50,7 @@ const CREDENTIALS: &[&str] = &[
 /// Run a command while holding a lock
 ///
 /// The lock is extended for as long as the command runs. Terminals, signals and pipelines work as
-/// they do under `env`.
+/// they do under `env`. The lock's history records the command's exit code or signal.
 ///
 /// If the lock cannot be extended, or if this process dies, the command and all its descendants
 /// receive SIGTERM, and then SIGKILL before the lease expires. When the command exits, the lock is
@@ -65,7 +64,7 @@ const CREDENTIALS: &[&str] = &[
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 #[command(verbatim_doc_comment)]
 #[command(after_help = format!("The command's environment has the names of the locks in \
-    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen.\n\n{}", help::RUN_TABLE))]
+    EVERMIND_LOCK_KEY, one per\nline, and the fencing token in EVERMIND_FENCING_TOKEN. With shared locks, a resource should\nreject tokens below the highest EVERMIND_FENCE_FROM that it has seen. With --any-of,\nEVERMIND_LOCK_KEY is the name that was granted.\n\n{}", help::RUN_TABLE))]
 pub(super) struct Args {
     #[command(flatten)]
     lock: AcquireArgs,
@@ -79,7 +78,7 @@ pub(super) struct Args {
     adopt: bool,
     /// Keep others from acquiring the lock for at least this long after the grant; at most --lease.
     /// `lock run` still exits as soon as the command does
-    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_hold_time, value_name = "TIME")]
     min_hold: Option<Duration>,
     /// Hold the lock in this session instead of for a lease; inside `session run`, pass
     /// `$EVERMIND_SESSION`. The session is kept alive and is not closed. Closing it frees the lock
@@ -200,6 +199,8 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
             let ttl_ms = session.last_response().expires_in_ms;
             Duration::from_millis(ttl_ms.min(request.max_hold_ms.unwrap_or(ttl_ms)))
         });
+        // No deadline is further ahead, so the watchdog ends the job after a day without a response.
+        let length = length.min(TRUST_MAX);
         let guard = acquire(args, &client, session, &request)
             .await
             .map_err(not_begun)?;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::builder::RangedI64ValueParser;
-use humantime::parse_duration;
+
+use crate::cli::duration;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ShareArgs {
@@ -20,11 +21,11 @@ pub(super) struct ShareArgs {
     pub(super) permits: Option<u32>,
     /// Maximum total time to hold the lock, including extensions; at least --lease. `run` stops its
     /// command shortly before this limit
-    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_length, value_name = "TIME")]
     pub(super) max_hold: Option<Duration>,
     /// Time for which nobody can acquire the lock after its lease expires, up to 1m; does not apply
     /// after a release
-    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = duration::parse_delay, value_name = "TIME")]
     #[arg(conflicts_with_all = ["shared", "limit"])]
     pub(super) lock_delay: Option<Duration>,
 }

@@ -1,6 +1,7 @@
 //! Locks as tables.
 
-use evermind_client::{LockInfo, Mode, SharedHolder};
+use evermind_client::{LockInfo, Metadata, Mode, SharedHolder};
+use evermind_process::escape;
 
 use super::admin::shown;
 use crate::cli::{duration, table};
@@ -45,6 +46,8 @@ fn owner(label: Option<&str>, is_released: bool) -> String {
 fn share(lock: &LockInfo) -> String {
     match (lock.share.permits, lock.share.limit) {
         (Some(permits), Some(limit)) => format!("{permits} of {limit} permits"),
+        _ if lock.hold => "hold".to_owned(),
+        _ if lock.any_of.is_some() => "pool".to_owned(),
         _ => lock
             .share
             .mode
@@ -54,29 +57,55 @@ fn share(lock: &LockInfo) -> String {
     }
 }
 
-/// Returns the oldest holder's owner label, followed by the number of other holders.
+/// Returns the oldest holder's owner label, followed by the number of other holders or its reason.
 pub(crate) fn owners(lock: &LockInfo) -> String {
     let owner = owner(lock.owner.as_deref(), lock.released);
     match lock.holder_count {
         _ if lock.delay_ms.is_some() => "(expired; lock delay)".to_owned(),
         Some(count @ 2..) => format!("{owner} +{}", count - 1),
-        _ => owner,
+        _ => owner + &why(lock),
     }
 }
 
-pub(super) fn table(locks: &[LockInfo]) -> String {
-    // Show the mode column only if some lock is shared.
-    let has_shares = locks.iter().any(|lock| !lock.holders.is_empty());
+/// Names the oldest holder in a sentence, with its reason.
+pub(super) fn holder(lock: &LockInfo) -> String {
+    lock.owner
+        .as_deref()
+        .unwrap_or("an unnamed client")
+        .to_owned()
+        + &why(lock)
+}
+
+fn why(lock: &LockInfo) -> String {
+    reason(lock.metadata.as_ref()).map_or_else(String::new, |reason| format!(" ({reason})"))
+}
+
+/// Returns the reason that a holder has given in its metadata, on one line.
+pub(crate) fn reason(metadata: Option<&Metadata>) -> Option<String> {
+    metadata?.get("reason")?.as_str().map(escape::line)
+}
+
+/// Formats the last line of the output of an acquire or an extend.
+pub(super) fn lease_line(expires_in_ms: u64, no_expiry: bool) -> String {
+    let left = duration::left(expires_in_ms, no_expiry);
+    format!("lease  {left}{}\n", if no_expiry { "" } else { " left" })
+}
+
+pub(crate) fn table(locks: &[LockInfo]) -> String {
+    // Show the mode column only if some lock is not a plain one.
+    let is_special =
+        |lock: &LockInfo| !lock.holders.is_empty() || lock.hold || lock.any_of.is_some();
+    let has_modes = locks.iter().any(is_special);
     let row = |lock: &LockInfo| {
         let mut row = vec![
             lock.key.clone(),
             lock.fencing_token.to_string(),
-            duration::show(lock.expires_in_ms),
+            duration::left(lock.expires_in_ms, lock.no_expiry),
             held_for(lock.held_for_ms),
             lock.waiting.to_string(),
             if lock.fifo { "yes" } else { "no" }.to_owned(),
         ];
-        if has_shares {
+        if has_modes {
             row.push(share(lock));
         }
         row.extend([shown(lock.api_key.as_deref()), owners(lock)]);
@@ -84,7 +113,7 @@ pub(super) fn table(locks: &[LockInfo]) -> String {
     };
     let rows: Vec<_> = locks.iter().map(row).collect();
     let mut header = vec!["KEY", "TOKEN", "LEFT", "HELD", "WAITING", "FIFO"];
-    if has_shares {
+    if has_modes {
         header.push("MODE");
     }
     header.extend(["API KEY", "OWNER"]);

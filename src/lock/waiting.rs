@@ -9,6 +9,7 @@ use futures_util::future::select_ok;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use super::show;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 /// The delay before the holder is read. The first progress message follows 1 s later.
@@ -56,8 +57,13 @@ pub(crate) async fn explain<T>(
     outcome: impl Future<Output = T>,
 ) -> T {
     let keys = request.all_keys().join(", ");
+    let any_of = if request.any_of.is_some() {
+        "any of "
+    } else {
+        ""
+    };
     let reason = Mutex::new(NO_RESPONSE_YET.to_owned());
-    let message = || Some(format!("waiting for {keys}: {}", reason.lock()));
+    let message = || Some(format!("waiting for {any_of}{keys}: {}", reason.lock()));
     tokio::select! {
         biased;
         outcome = progress::explain(client, message, outcome) => outcome,
@@ -106,7 +112,7 @@ async fn read_reason(client: &Client, request: &AcquireRequest) -> Option<String
 }
 
 fn held_by(lock: &LockInfo) -> String {
-    let owner = lock.owner.as_deref().unwrap_or("an unnamed client");
+    let owner = show::holder(lock);
     let token = lock.fencing_token;
     match lock.holder_count {
         _ if lock.delay_ms.is_some() => "closed by the lock delay of an expired lease".to_owned(),

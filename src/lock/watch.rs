@@ -147,6 +147,11 @@ fn text(event: &LockEvent, time: SystemTime) -> String {
     let held = event
         .held_ms
         .map_or_else(String::new, |ms| format!("  held {ms} ms"));
+    let outcome = match (&event.outcome, &event.outcome_message) {
+        (Some(outcome), Some(message)) => format!("  {outcome}: {message}"),
+        (Some(outcome), None) => format!("  {outcome}"),
+        (None, _) => String::new(),
+    };
     let owner = shown(owner.as_deref());
-    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}{held}")
+    format!("{time}  {kind:<14}  {lock}  {number}  {owner}{reason}{held}{outcome}")
 }

@@ -9,6 +9,7 @@ use evermind_client::LockInfo;
 use evermind_process::escape;
 use unicode_width::UnicodeWidthStr as _;
 
+use crate::cli::duration;
 use crate::lock::show::owners;
 
 /// A range of lock keys.
@@ -73,7 +74,7 @@ pub(super) struct LockList {
     offset: usize,
     /// The number of rows that fit on the screen.
     height: usize,
-    widths: [usize; 2],
+    widths: [usize; 3],
 }
 
 impl LockList {
@@ -87,8 +88,13 @@ impl LockList {
             !is_replaced || missing == Some(&row.lock.key)
         });
         for row in &rows {
-            let [key, holder] = self.widths;
-            self.widths = [key.max(row.key.width()), holder.max(row.holder.width())];
+            let [key, holder, left] = self.widths;
+            let time = duration::left(row.lock.expires_in_ms, row.lock.no_expiry);
+            self.widths = [
+                key.max(row.key.width()),
+                holder.max(row.holder.width()),
+                left.max(time.len()),
+            ];
         }
         self.rows.append(&mut rows);
         self.arrange();
@@ -217,9 +223,9 @@ impl LockList {
         (self.rows.iter().filter(|row| !row.is_gone)).map(|row| &row.lock)
     }
 
-    /// Returns the widths of the widest key and the widest holder so far. They never shrink, so
+    /// Returns the widths of the widest key, holder and lease so far. They never shrink, so
     /// that the columns do not move as locks come and go.
-    pub(super) fn widths(&self) -> [usize; 2] {
+    pub(super) fn widths(&self) -> [usize; 3] {
         self.widths
     }
 

@@ -8,7 +8,7 @@ pub(crate) const DATE_FORMS: &str =
     "a date (2027-01-31, meaning midnight UTC) or a timestamp (2027-01-31T12:00:00Z)";
 
 /// Parses a date or an RFC 3339 timestamp into Unix time, in ms.
-pub(crate) fn parse(text: &str) -> Option<u64> {
+pub fn parse(text: &str) -> Option<u64> {
     let moment = if text.len() == "2027-01-31".len() {
         let date: Date = text.parse().ok()?;
         Offset::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok()?

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use evermind_client::{Client, Code, Error, Lease, LockGuard, Moment, Session, SessionResponse};
+use evermind_client::{
+    Client, Code, Error, Lease, LockGuard, Moment, ReleaseOptions, Session, SessionResponse,
+};
 
 /// The time limit of the keep-alive that checks a session before it is closed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,7 +57,7 @@ impl Held {
 
     pub(super) fn name(&self) -> String {
         match self {
-            Self::Lock { guard, .. } => guard.keys().first().cloned().unwrap_or_default(),
+            Self::Lock { guard, .. } => guard.key().to_owned(),
             Self::Session(session, _) => session.last_response().name,
         }
     }
@@ -91,15 +93,20 @@ impl Held {
         Released::Abandoned
     }
 
-    /// Releases the lock or closes the session. `has_run` is false if the command did not start.
-    pub(super) async fn release(self, has_run: bool) -> Released {
+    /// Releases the lock or closes the session. `result` is `None` if the command did not start.
+    pub(super) async fn release(self, result: Option<ReleaseOptions>) -> Released {
         let (ended, outcome) = match self {
             Self::Lock {
                 guard,
                 closed_until,
                 ..
-            } if has_run => (None, guard.release_after(closed_until.left()).await),
-            Self::Lock { guard, .. } => (None, guard.release().await),
+            } => {
+                let options = match result {
+                    Some(result) => result.with_after(closed_until.left()),
+                    None => ReleaseOptions::failure("the command did not start"),
+                };
+                (None, guard.release_with(options).await)
+            }
             Self::Session(session, client) => {
                 (ended(&client, &session).await, session.close().await)
             }

@@ -70,7 +70,10 @@ impl Job<'_> {
         {
             granted.held.abandon()
         } else {
-            granted.held.release(outcome.is_ok()).await
+            let result = outcome
+                .as_ref()
+                .map(|it| it.for_history(self.options.linger));
+            granted.held.release(result.ok()).await
         };
         match released {
             Released::Yes => {}
@@ -86,7 +89,9 @@ impl Job<'_> {
             Released::Failed(_) if !outcome.as_ref().is_ok_and(|it| it.lost.is_none()) => {}
             Released::Failed(error) => {
                 say!("warning: the {noun} {name:?} was not released: {error}");
-                say!("hint: the {noun} ends when its lease expires");
+                say!(
+                    "hint: the {noun} ends when its lease expires, or with `evermind {noun} break`"
+                );
             }
         }
         if is_left_held && self.joined.get().is_some() {

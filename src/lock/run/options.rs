@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use evermind_client::TRUST_MAX;
 use evermind_process::exit::Failure;
 use humantime::parse_duration;
 
@@ -27,6 +28,10 @@ impl JobOptions {
     /// Fails if the grace period leaves too little of `lease` for a renewal. `source` names the
     /// setting that `lease` comes from.
     pub(super) fn check_grace(&self, lease: Duration, source: &str) -> Result<(), Failure> {
+        if self.grace > Some(TRUST_MAX / 3) {
+            return Err(Failure::usage("--grace must not exceed 8h")
+                .hint("lower --grace: even a longer lease is confirmed for only 24h at a time"));
+        }
         let Some(grace) = self.grace.filter(|grace| *grace > lease / 3) else {
             return Ok(());
         };

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::Moment;
+use evermind_client::{Moment, ReleaseOptions};
 use evermind_process::exit::{self, Failure};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::getpgrp;
@@ -33,6 +33,27 @@ impl RunOutcome {
         }
     }
 
+    /// Returns the outcome that the release reports.
+    pub(super) fn for_history(&self, linger: Duration) -> ReleaseOptions {
+        ReleaseOptions::failure(match self.exit {
+            _ if self.lost.is_some() => "the lock was lost".to_owned(),
+            Some(Exit::Code(0)) if self.is_cut_short(linger) => {
+                "background processes did not finish".to_owned()
+            }
+            Some(Exit::Code(0)) => return ReleaseOptions::success(),
+            Some(Exit::Code(code)) => format!("exit code {code}"),
+            Some(Exit::Signal(number)) => match Signal::try_from(number) {
+                Ok(signal) => format!("signal {signal}"),
+                Err(_) => format!("signal {number}"),
+            },
+            None => "the command could not be terminated".to_owned(),
+        })
+    }
+
+    fn is_cut_short(&self, linger: Duration) -> bool {
+        !self.leftovers.terminated.is_empty() && !linger.is_zero()
+    }
+
     /// Returns the command's status, or fails if the job was cut short.
     pub(super) fn conclude(
         self,
@@ -41,12 +62,12 @@ impl RunOutcome {
         is_left_held: bool,
     ) -> Result<ExitCode, Failure> {
         self.leftovers.warn();
-        if let Some(why) = self.lost {
+        if let Some(why) = &self.lost {
             return Err(Failure::new(format!("the {noun} was lost: {why}"))
                 .hint("the command's last changes may be incomplete, and another client may hold the lock now")
                 .code(exit::LOST));
         }
-        let is_cut_short = !self.leftovers.terminated.is_empty() && !linger.is_zero();
+        let is_cut_short = self.is_cut_short(linger);
         let code = match self.exit {
             // A script must not continue as if the lock were free.
             Some(Exit::Code(0)) if is_left_held => exit::UNAVAILABLE.into(),

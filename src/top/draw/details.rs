@@ -85,6 +85,7 @@ fn holders(lock: &LockInfo) -> Vec<Cells<5>> {
         let state = match (lock.delay_ms, holder.released) {
             (Some(_), _) => "expired",
             (None, true) => "released",
+            (None, false) if lock.hold => "on hold",
             (None, false) => "holds",
         };
         let cells = [
@@ -95,6 +96,7 @@ fn holders(lock: &LockInfo) -> Vec<Cells<5>> {
             joined([
                 holder.permits.map(|permits| count(permits, "permit")),
                 lock.keys.as_deref().map(all_keys),
+                lock.any_of.as_deref().map(pool),
                 holder.metadata.as_ref().map(json),
             ]),
         ];
@@ -114,6 +116,7 @@ fn waiter((position, waiter): (u64, &WaiterInfo)) -> Cells<5> {
             waiter.share.mode.as_ref().map(ToString::to_string),
             waiter.share.permits.map(|permits| count(permits, "permit")),
             waiter.keys.as_deref().map(all_keys),
+            waiter.any_of.as_deref().map(pool),
             waiter.metadata.as_ref().map(json),
         ]),
     ];
@@ -127,6 +130,10 @@ fn joined<const N: usize>(parts: [Option<String>; N]) -> String {
 
 fn all_keys(keys: &[String]) -> String {
     format!("keys {}", keys.join(", "))
+}
+
+fn pool(members: &[String]) -> String {
+    format!("any of {}", members.join(", "))
 }
 
 fn json(metadata: &Metadata) -> String {

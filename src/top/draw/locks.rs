@@ -35,9 +35,16 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, list: &mut LockList) {
         _ => name.to_owned(),
     });
     // The widths do not depend on the visible rows, so that scrolling does not move the columns.
-    let [key, holder] = list.widths();
+    let [key, holder, left] = list.widths();
     let columns = Columns::new(
-        [key.max(5), holder.max("(not listed)".len()), 8, 7, 6, 7],
+        [
+            key.max(5),
+            holder.max("(not listed)".len()),
+            8,
+            7,
+            left.max(6),
+            7,
+        ],
         [0, 1],
         area.width,
     );
@@ -72,7 +79,7 @@ fn cells(list: &LockList, row: &LockRow) -> Cells<6> {
         row.holder.clone(),
         lock.waiting.to_string(),
         time(lock.held_for_ms),
-        duration::show(lock.expires_in_ms),
+        duration::left(lock.expires_in_ms, lock.no_expiry),
         row.grants.to_string(),
     ];
     let mut style = Style::new();

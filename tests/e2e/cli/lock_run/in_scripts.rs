@@ -66,3 +66,21 @@ fn a_leader_gets_the_api_key_only_on_request() {
         assert_eq!(run(command, ENDS_WITHIN).stdout, printed);
     }
 }
+
+#[test]
+fn the_release_reports_how_the_command_ended() {
+    for (script, expected) in [
+        ("true", json!(["success", null])),
+        ("exit 7", json!(["failure", "exit code 7"])),
+        ("kill -9 $$", json!(["failure", "signal SIGKILL"])),
+    ] {
+        let node = Node::new(obliging);
+        // More than 2^32 ms, which no timer of the watchdog may overflow on.
+        node.run(&["--lease", "60d", "--", "sh", "-c", script]);
+        let (_, release) = node.seen.lock().unwrap().pop().unwrap();
+        assert_eq!(
+            json!([release["outcome"], release["outcomeMessage"]]),
+            expected
+        );
+    }
+}
