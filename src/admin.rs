@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod context;
+mod deleted_key;
 pub(crate) mod identity;
 pub(crate) mod init;
 pub(crate) mod keys;

@@ -1,16 +1,19 @@
 //! `evermind keys`: a team creates, lists and deletes its own API keys with its licence key.
 
+mod issue;
+
 use std::io::{IsTerminal as _, Read as _};
 use std::process::ExitCode;
 
 use clap::Subcommand;
 use evermind_api::SecretKind;
-use evermind_client::{ApiKeyRequest, Client, Code, Error};
+use evermind_client::{ApiKeyRequest, Client, Code, Error, NewApiKey, Response};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 use serde_json::json;
 
+use crate::admin::deleted_key;
 use crate::admin::licences::key_table;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Nodes;
@@ -31,17 +34,22 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Create an API key and print it (shown only once)
+    ///
+    /// Needs a licence key or, without one, the admin token.
     #[command(after_help = "Only the key is written to stdout:\n  \
         export EVERMIND_API_KEY=$(evermind keys create)")]
     Create {
         #[command(flatten)]
         terms: Terms,
         #[command(flatten)]
+        operator: issue::Args,
+        #[command(flatten)]
         common: TeamArgs,
     },
     /// List the licence's API keys (without their secrets)
     ///
-    /// The API key that `evermind dev` prints belongs to no licence, and is not listed.
+    /// The API key that `evermind dev` prints belongs to the built-in licence, whose keys
+    /// `evermind licences show` lists.
     List {
         #[command(flatten)]
         common: TeamArgs,
@@ -49,8 +57,8 @@ enum Command {
     /// Delete an API key
     ///
     /// All nodes reject the key immediately, and its waiting requests fail. Its locks expire with
-    /// their leases, unless another key of the same tenant releases them first. Deleting a key
-    /// twice is not an error.
+    /// their leases, unless another key of the same tenant releases them first. Locks with more
+    /// than 24h left are listed. Deleting a key twice is not an error.
     #[command(verbatim_doc_comment)]
     Delete {
         /// API key to delete, or - to read it from stdin and keep it out of the process list
@@ -72,10 +80,16 @@ struct Terms {
     /// Restrict the key to locks whose names start with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Permission to grant (repeatable): acquire (includes extend and release), read, or force
-    /// (break locks and evict waiters) [default: acquire and read]
-    #[arg(long, value_name = "PERMISSION", value_parser = ["acquire", "read", "force"])]
+    /// Permission to grant (repeatable): acquire (includes extend and release), read, force (break
+    /// locks and evict waiters), or hold (place and end holds, and leases above 24h) [default: acquire and read]
+    #[arg(long, value_name = "PERMISSION", value_parser = ["acquire", "read", "force", "hold"])]
     allow: Vec<String>,
+}
+
+impl Terms {
+    fn permissions(&self) -> Option<Vec<String>> {
+        Some(self.allow.clone()).filter(|allow| !allow.is_empty())
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -99,7 +113,7 @@ impl TeamArgs {
         match key.as_deref().map(str::trim) {
             Some(key) if !key.is_empty() => check(SecretKind::LicenceKey, key).map(str::to_owned),
             _ => Err(Failure::usage("no licence key given").hint(
-                "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, and `evermind dev` prints one at startup",
+                "set --licence-key or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`. With the admin token, use `evermind keys create`, `evermind licences show` and `evermind licences delete-key`",
             )),
         }
     }
@@ -109,6 +123,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (Command::Create { common, .. }
     | Command::List { common }
     | Command::Delete { common, .. }) = &args.command;
+    if let Command::Create {
+        terms, operator, ..
+    } = &args.command
+        && let Some(client) = operator.client(common)?
+    {
+        return single_threaded()?.block_on(operator.run(&client, terms, common.json));
+    }
     let licence_key = &common.licence_key()?;
     let client = Client::without_key(common.nodes.urls()?)
         .map_err(to_failure)?
@@ -130,34 +151,35 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 name: terms.name.clone(),
                 expires: terms.expires.clone(),
                 prefix: terms.prefix.clone(),
-                permissions: Some(terms.allow.clone()).filter(|allow| !allow.is_empty()),
+                permissions: terms.permissions(),
                 soft_fail: false,
             };
             let creation = client.create_api_key(&request);
             let created = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, creation));
             created.map(|created| {
-                say!(
-                    "created {}; save the key now, it is shown only once",
-                    created.value.id
-                );
-                say!("hint: `evermind keys delete -` reads a key from stdin and deletes it");
-                Output {
-                    json: created.body,
-                    text: created.value.api_key + "\n",
-                }
+                let hint = "`evermind keys delete -` reads a key from stdin and deletes it";
+                announce(created, hint)
             })
         }
         Command::Delete { api_key, .. } => {
             let api_key = argument_or_stdin(api_key, std::io::stdin())?;
             let deletion = client.delete_api_key(licence_key, check(SecretKind::ApiKey, &api_key)?);
             let deleted = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, deletion));
-            deleted.map(|()| Output {
-                json: json!({ "deleted": true }).to_string(),
-                text: "deleted: every node rejects this API key now\n".to_owned(),
-            })
+            let text = "deleted: every node rejects this API key now\n".to_owned();
+            deleted.map(|key| deleted_key::output(json!({ "deleted": true }), text, &key))
         }
     };
     output::print(common.json, outcome, failure)
+}
+
+fn announce(created: Response<NewApiKey>, hint: &str) -> Output {
+    let NewApiKey { api_key, id } = created.value;
+    say!("created {id}; save the key now, it is shown only once");
+    say!("hint: {hint}");
+    Output {
+        json: created.body,
+        text: api_key + "\n",
+    }
 }
 
 /// Rejects a mistyped key, by its checksum, before any request is sent.

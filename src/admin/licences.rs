@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 pub(crate) use view::key_table;
 
+use super::deleted_key;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::client_error::to_failure;
 use crate::cli::help;
@@ -85,7 +86,7 @@ enum Command {
     /// Revoke a licence permanently
     ///
     /// All nodes reject the licence's API keys immediately, and their waiting requests fail. Their
-    /// locks expire with their leases.
+    /// locks expire with their leases; a lock without expiry stays until it is force-released.
     #[command(verbatim_doc_comment)]
     Revoke {
         #[arg(help = ID)]
@@ -198,14 +199,14 @@ async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
         Command::DeleteKey { id, key, .. } => {
             // Deletion is idempotent, so only the key list shows whether the key still existed.
             let keys = client.licence(id).await?.value.keys.unwrap_or_default();
-            client.delete_licence_key(id, key).await?;
+            let deleted = client.delete_licence_key(id, key).await?;
             let text = if keys.iter().any(|known| known.id == *key) {
                 format!("deleted {key} of {id}: every node rejects it now\n")
             } else {
                 format!("{key} of {id} was already deleted\n")
             };
             let body = json!({ "deleted": true, "id": id, "key": key });
-            (body.to_string(), text)
+            return Ok(deleted_key::output(body, text, &deleted));
         }
         Command::Revoke { id, .. } => {
             // The name is printed too: ids are easily confused, and a revocation is permanent.

@@ -12,6 +12,7 @@ use super::client_error::to_failure;
 use super::connection::Nodes;
 
 const TOKEN: &str = "EVERMIND_ADMIN_TOKEN";
+const TOKEN_FILE: &str = "EVERMIND_ADMIN_TOKEN_FILE";
 
 /// The node addresses and the admin token.
 #[derive(Debug, clap::Args)]
@@ -65,8 +66,17 @@ impl AdminToken {
         Client::admin(nodes.urls()?, &token).map_err(to_failure)
     }
 
-    pub(super) fn has_flag(&self) -> bool {
+    pub(crate) fn has_flag(&self) -> bool {
         self.admin_token.is_some() || self.admin_token_file.is_some()
+    }
+
+    /// Returns a client if a flag, a variable or the context has a token. Fails if it is invalid.
+    pub(crate) fn client_if_given(&self, nodes: &Nodes) -> Result<Option<Client>, Failure> {
+        let variables = nodes.variables()?;
+        let is_given = self.has_flag()
+            || variables(TOKEN).or_else(|| variables(TOKEN_FILE)).is_some()
+            || nodes.target()?.saved.admin_token.is_some();
+        is_given.then(|| self.client(nodes)).transpose()
     }
 
     /// Reads the token from a flag, or else from an environment variable.
@@ -103,7 +113,6 @@ pub(crate) fn single_token(text: &str) -> Result<String, Failure> {
 mod tests {
     use super::*;
 
-    const TOKEN_FILE: &str = "EVERMIND_ADMIN_TOKEN_FILE";
     const STRONG: &str = "0123456789abcdef0123456789abcdef";
 
     #[derive(clap::Parser)]

@@ -49,7 +49,7 @@ pub(super) async fn valid_key(
 async fn is_valid(client: &Client, licence_key: &str) -> Result<bool, Failure> {
     let unused = Secret::new(SecretKind::ApiKey).map_err(no_randomness)?;
     match client.delete_api_key(licence_key, unused.text()).await {
-        Ok(()) => Ok(true),
+        Ok(_) => Ok(true),
         Err(Error::Refused(problem)) if problem.code == Code::ApiKeyNotFound => Ok(true),
         // The licence was revoked, the cluster's data was deleted, or the key file is corrupt.
         Err(Error::Refused(problem))

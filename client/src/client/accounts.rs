@@ -1,8 +1,8 @@
 //! Operations on API keys and licences.
 
 use evermind_protocol::{
-    ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, LicenceInfo, LicencesPage, NewApiKey,
-    NewLicenceKey, UpdateLicenceRequest, UsageInfo,
+    ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, DeletedApiKey, IssueApiKeyRequest,
+    LicenceInfo, LicencesPage, NewApiKey, NewLicenceKey, UpdateLicenceRequest, UsageInfo,
 };
 use http::Method;
 
@@ -27,6 +27,25 @@ impl Client {
         parse(self.send(call).await?)
     }
 
+    /// Creates an API key for the licence `id`, such as `lic_1`, with an
+    /// [admin client](Client::admin). The secret key is returned only in this response.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::MaybeCreated`] if the outcome is unknown. A retry could create a second key.
+    pub async fn issue_api_key(
+        &self,
+        id: &str,
+        request: &IssueApiKeyRequest,
+    ) -> Result<Response<NewApiKey>, Error> {
+        let path = format!("/admin/licences/{}/keys", encode(id));
+        let call = Call {
+            creates: Some("an API key"),
+            ..Call::new(Method::POST, path).json(request)
+        };
+        parse(self.send(call).await?)
+    }
+
     /// Returns the licence that a licence key belongs to, with its usage and its API keys.
     ///
     /// # Errors
@@ -42,19 +61,35 @@ impl Client {
         parse(self.send(call).await?)
     }
 
-    /// Deletes an API key of the licence. Deleting it again succeeds.
+    /// Deletes an API key of the licence, and returns its locks with a lease above 24 h, which stay
+    /// held. Deleting it again succeeds.
     ///
     /// # Errors
     ///
     /// [`Code::ApiKeyNotFound`](crate::Code::ApiKeyNotFound) if the key belongs to another licence.
-    pub async fn delete_api_key(&self, licence_key: &str, api_key: &str) -> Result<(), Error> {
+    pub async fn delete_api_key(
+        &self,
+        licence_key: &str,
+        api_key: &str,
+    ) -> Result<DeletedApiKey, Error> {
         let request = DeleteApiKeyRequest {
             licence_key: licence_key.to_owned(),
             api_key: api_key.to_owned(),
             soft_fail: false,
         };
         let call = Call::new(Method::DELETE, "/api-key").json(&request);
-        self.execute(call).await
+        self.delete_key(call).await
+    }
+
+    async fn delete_key(&self, call: Call) -> Result<DeletedApiKey, Error> {
+        let reply = self.send(call).await?;
+        if reply.status == 204 {
+            return Ok(DeletedApiKey {
+                long_locks: Vec::new(),
+                complete: true,
+            });
+        }
+        Ok(parse(reply)?.value)
     }
 
     /// Creates a licence. The secret licence key is returned only in this response.
@@ -93,10 +128,15 @@ impl Client {
             .await
     }
 
-    /// Deletes an API key by its id, such as `key_12`. Idempotent. Fails if the id is unknown.
-    pub async fn delete_licence_key(&self, licence: &str, key: &str) -> Result<(), Error> {
+    /// Deletes an API key by its id, such as `key_12`, and returns its locks with a lease above
+    /// 24 h, which stay held. Idempotent. Fails if the id is unknown.
+    pub async fn delete_licence_key(
+        &self,
+        licence: &str,
+        key: &str,
+    ) -> Result<DeletedApiKey, Error> {
         let path = format!("/admin/licences/{}/keys/{}", encode(licence), encode(key));
-        self.execute(Call::new(Method::DELETE, path)).await
+        self.delete_key(Call::new(Method::DELETE, path)).await
     }
 
     /// Updates the name, quota or expiry of a licence. Its keys stay valid, and a later expiry

@@ -1,0 +1,25 @@
+//! The output after the deletion of an API key.
+
+use evermind_client::DeletedApiKey;
+use evermind_process::say;
+use serde_json::{Value, json};
+
+use crate::cli::output::Output;
+use crate::lock::show;
+
+/// Adds the locks that outlast a deleted API key to the output of its deletion.
+pub(super) fn output(mut json: Value, mut text: String, deleted: &DeletedApiKey) -> Output {
+    if !deleted.long_locks.is_empty() {
+        json["longLocks"] = json!(deleted.long_locks);
+        text += "\nIts long locks stay held; `evermind lock unhold` or `evermind lock break` ends one:\n";
+        text += &show::table(&deleted.long_locks);
+    }
+    if !deleted.complete {
+        say!("warning: the API key may have long locks that are not listed");
+        say!("hint: `evermind lock list` shows the API key of each lock");
+    }
+    Output {
+        json: json.to_string(),
+        text,
+    }
+}
