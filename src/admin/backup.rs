@@ -3,6 +3,7 @@
 mod aside;
 mod hold_off;
 mod list;
+mod long_locks;
 mod recover;
 mod report;
 mod restore;
@@ -29,6 +30,7 @@ use evermind_server::backup::{Bucket, Store, receive, scan, store_from_stdin};
 use tokio::runtime::Runtime;
 
 pub(crate) use hold_off::{Args as EndHoldOffArgs, run as end_hold_off};
+pub(crate) use long_locks::LongLocks;
 pub(crate) use recover::{Args as RecoverArgs, run as recover};
 pub(crate) use restore::{Args as RestoreArgs, run as restore};
 

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use super::Frozen;
 use crate::claim::LockMode;
 use crate::description::{ClaimId, Description};
+use crate::limits::LEASE_MS_MAX;
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::state::locks::grant::{Grant, Origin, remaining_ms};
 use crate::state::locks::lock::Lock;
@@ -84,6 +85,18 @@ impl Frozen {
         }
         let id = ClaimId::new(resource, holder);
         self.descriptions.get(&id).cloned()
+    }
+
+    /// Returns the locks of all tenants that a restore's hold-off does not cover, in unspecified
+    /// order: holds, and locks with more than 24 h left. Scans the whole table.
+    pub fn long_locks(&self) -> impl Iterator<Item = (&Resource, GrantView)> {
+        self.locks.iter().filter_map(|(resource, lock)| {
+            let end_ms = |grant: &Grant| self.end_ms(lock, grant);
+            let describe = |holder: &Holder| self.description(resource, holder);
+            let mut view = view(&resource.key, lock, self.meta.now_ms, 1, end_ms, describe)?;
+            let grant = view.grants.pop()?;
+            (grant.is_hold || grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
+        })
     }
 
     /// Returns a page of a tenant's held locks whose keys start with `prefix` and sort after

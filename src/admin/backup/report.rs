@@ -14,6 +14,7 @@ use evermind_process::say;
 use evermind_storage::restore::{NewCluster, OldState};
 use serde_json::json;
 
+use super::long_locks::LongLocks;
 use super::summary::date;
 use super::terms::Terms;
 use crate::cli::duration::{as_ms, show};
@@ -26,6 +27,7 @@ pub(super) struct Report {
     made_ms: u64,
     log_index: u64,
     locks: usize,
+    long_locks: LongLocks,
     is_drill: bool,
     token_floor: u64,
     hold_off_ms: u64,
@@ -43,6 +45,7 @@ impl Report {
             made_ms,
             log_index: old.last.index,
             locks: old.table.held_locks(),
+            long_locks: LongLocks::of_table(&old.table),
             is_drill: old.table.lineage().is_drill,
             token_floor: new.restoration.token_floor,
             hold_off_ms: new.restoration.hold_off_ms,
@@ -83,6 +86,7 @@ impl Report {
                 "stateOf": made,
                 "logIndex": self.log_index,
                 "locks": self.locks,
+                "longLocks": self.long_locks,
                 "firstFencingToken": self.token_floor,
                 "holdOff": self.hold_off_ms,
                 "dataDir": dir.to_string(),
@@ -113,6 +117,7 @@ impl Report {
         if let Some(warning) = terms.warning(self.hold_off_ms) {
             say!("warning: {warning}");
         }
+        self.long_locks.warn(&made);
         say!("warning: API keys deleted and licences revoked after {made} are valid again");
         say!(
             "hint: before clients connect, delete those keys and revoke those licences again; to find them, compare `evermind licences list` and `evermind licences show` with the old cluster's --audit-log file"

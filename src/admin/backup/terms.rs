@@ -108,7 +108,7 @@ impl Terms {
             None => Ok(default_hold_off_ms(old)),
             Some(hold_off_ms) if hold_off_ms <= LEASE_MS_MAX => Ok(hold_off_ms),
             Some(_) => Err(Failure::usage("--hold-off can be at most 24h")
-                .hint("no lease lasts longer than 24h, so a longer hold-off has no benefit")),
+                .hint("no client relies on a response for longer than 24h, so a longer hold-off has no benefit")),
         }
     }
 

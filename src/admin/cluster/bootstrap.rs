@@ -31,6 +31,7 @@ use self::record::Record;
 use super::select;
 use super::views::QUERY_TIMEOUT;
 use super::wait::{Goal, wait};
+use crate::admin::backup::LongLocks;
 use crate::cli::admin_connection::AdminConnection;
 use crate::cli::duration::{as_ms, show};
 use crate::cli::output;
@@ -105,6 +106,12 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     runtime.block_on(record.advance(recorded, identity, &cluster.ancestors))?;
     runtime.block_on(first_key.add(&client, args.from.is_some()))?;
     args.warn(&cluster, origin);
+    if args.from.is_some() && origin != Origin::Existing {
+        let long_locks = runtime.block_on(LongLocks::of_cluster(&client));
+        let long_locks =
+            long_locks.inspect_err(|error| say!("warning: cannot list the long locks: {error}"));
+        long_locks.unwrap_or_default().warn("the backup");
+    }
     if recorded.is_none() && args.from.is_none() && !args.supersede.is_empty() {
         say!(
             "warning: no record confirms the id in --supersede; if it is wrong, restart all clients"
