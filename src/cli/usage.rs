@@ -85,11 +85,25 @@ pub(crate) fn check_removed(words: &[OsString]) -> Result<(), Failure> {
     }
 }
 
+fn subcommand_tip(word: &str) -> Option<&'static str> {
+    Some(match word {
+        "ls" | "list" | "locks" => "'evermind lock list' lists the held locks",
+        "run" => "'evermind lock run KEY -- COMMAND' runs a command under a lock",
+        "acquire" => "'evermind lock acquire KEY' acquires a lock",
+        "unlock" | "release" => {
+            "'evermind lock release' releases your own lock, 'evermind lock unhold' ends a hold, and 'evermind lock break' releases the lock of another client"
+        }
+        "hold" | "freeze" => "'evermind lock hold KEY --reason TEXT' holds a lock",
+        "unhold" | "unfreeze" => "'evermind lock unhold KEY' ends a hold",
+        "history" => "'evermind lock history KEY' lists the past holders of a lock",
+        _ => return None,
+    })
+}
+
 fn tip(command: &Command, error: &Error) -> Option<&'static str> {
     if let Some(word) = error.get(ContextKind::InvalidSubcommand) {
-        let is_list = matches!(word.to_string().as_str(), "ls" | "list" | "locks");
-        let has_locks = command.find_subcommand("lock").is_some();
-        return (is_list && has_locks).then_some("'evermind lock list' lists the held locks");
+        let is_about_locks = matches!(command.get_name(), "evermind" | "lock");
+        return subcommand_tip(&word.to_string()).filter(|_| is_about_locks);
     }
     if error.kind() != ErrorKind::UnknownArgument {
         return None;
