@@ -11,6 +11,7 @@ compile_error!(
 mod admin;
 mod bench;
 mod cli;
+mod console;
 mod dev;
 mod doctor;
 mod healthcheck;
@@ -53,6 +54,7 @@ enum Command {
     Cluster(cluster::Args),
     Context(context::Args),
     Doctor(doctor::Args),
+    Console(console::Args),
     Top(top::Args),
     Optimize(optimize::Args),
     Audit(audit::Args),
@@ -92,6 +94,7 @@ fn main() -> ExitCode {
         Command::Cluster(args) => cluster::run(&args),
         Command::Context(args) => context::run(&args),
         Command::Doctor(args) => doctor::run(&args),
+        Command::Console(args) => console::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Optimize(args) => optimize::run(&args),
         Command::Audit(args) => audit::run(&args),
@@ -163,6 +166,9 @@ mod tests {
             ("elect k --ttl 5s -- true", "--lease TIME"),
             ("session open --lease 5s", "--ttl TIME"),
             ("ls", "evermind lock list"),
+            ("run k -- true", "evermind lock run"),
+            ("lock unlock k", "evermind lock release"),
+            ("lock freeze k", "evermind lock hold"),
         ] {
             let message = parse(line).expect_err(line);
             assert!(message.contains(tip), "{line}: {message}");

@@ -1,0 +1,65 @@
+//! `evermind console`: opens the web console, logged in.
+
+use std::process::ExitCode;
+
+use evermind_client::{Code, Error};
+use evermind_process::exit::Failure;
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+
+use crate::cli::admin_connection::AdminToken;
+use crate::cli::client_error::to_failure;
+use crate::cli::connection::Connection;
+use crate::cli::output;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+
+/// Open the web console in a browser, logged in
+///
+/// Logs in with the admin token if there is one, and otherwise with the API key. --api-key or
+/// --api-key-file selects the API key. The address is also printed: it has a ticket that works
+/// once, within 1 minute.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Only print the address. Use this on a shared machine, whose other users could read the
+    /// ticket in the browser's command line
+    #[arg(long)]
+    print: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    admin: AdminToken,
+}
+
+pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let client = if !args.connection.has_api_key_flag()
+        && let Some(operator) = args.admin.client_if_given(&args.connection.nodes)?
+    {
+        operator
+    } else {
+        args.connection.client()?
+    };
+    // The same node each time, because a browser keeps its settings for each origin.
+    let client = client.in_order().fail_fast();
+    let login = progress::wait_for(&client, NO_RESPONSE_YET, client.console_login_url());
+    let url = single_threaded()?.block_on(login).map_err(failure)?;
+    output::line(&url)?;
+    if !args.print {
+        // A launcher can also fail after it has started, so the hint covers both cases.
+        let _ = open::that_detached(&url);
+        say!("hint: if no browser opens, visit this address within 1 minute");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn failure(error: Error) -> Failure {
+    let hint = match error.code() {
+        Some(Code::NotFound | Code::MethodNotAllowed) => {
+            "the node is of an older release, or its console is disabled: try /console/ in a browser"
+        }
+        Some(Code::Unauthorized) => {
+            "check that the admin token, or else the API key, belongs to this cluster"
+        }
+        _ => return to_failure(error),
+    };
+    to_failure(error).hint(hint)
+}
