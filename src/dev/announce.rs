@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use evermind_process::exit::Failure;
 use serde::Serialize;
 
-use super::demo::{COMMANDS, SIGHTS};
+use super::demo::SIGHTS;
 use super::directory::Directory;
 use super::node::{Node, shell_line};
 use crate::cli::shell;
@@ -98,51 +98,37 @@ pub(super) fn text(
         "Evermind is running {} on this machine. Press Ctrl-C to stop.\n",
         count(nodes.len())
     ));
-    line(format_args!("API key      {}", credentials.api_key));
-    line(format_args!("licence key  {}", credentials.licence_key));
-    line(format_args!("admin token  {}", credentials.admin_token));
-    line(format_args!(
-        "data         {} ({kept})\n",
-        directory.path().display()
-    ));
     for (node, pid) in nodes {
         line(format_args!("node {}   {}   pid {pid}", node.id, node.http));
     }
+    let path = directory.path().display();
     line(format_args!(
-        "\nOpen the web console and log in with the admin token:\n"
+        "data     {path} ({kept}), with the files admin-token and licence-key"
     ));
-    line(format_args!("  {}/console", nodes[0].0.http));
-    let program = shell_line(&nodes[0].0.command[..1]);
+    line(format_args!("\nOpen the web console, logged in:"));
+    line(format_args!(
+        "  {} console",
+        shell_line(&nodes[0].0.command[..1])
+    ));
+    line(format_args!(
+        "\nGive an application the addresses and the API key:"
+    ));
+    line(format_args!("  {}", export(nodes, credentials, directory)));
     if has_demo {
-        line(format_args!(
-            "\nThe demo is running. Look at these locks:\n"
-        ));
+        line(format_args!("\nThe demo is running. Look at these locks:"));
         for (key, description) in SIGHTS {
             line(format_args!("  {key:<20}{description}"));
         }
-        line(format_args!(
-            "\nExplain the deadlock, and see who held a lock:\n"
-        ));
-        for words in COMMANDS {
-            line(format_args!("  {program} lock {}", words.join(" ")));
-        }
+        return text;
     }
-    line(format_args!("\nAcquire a lock:\n"));
+    line(format_args!("\nAcquire a lock:"));
     line(format_args!(
         "  {}",
         curl(&nodes[0].0, &credentials.api_key, directory)
     ));
-    line(format_args!(
-        "\nList the locks, create another API key, and watch the cluster:\n"
-    ));
-    for words in ["lock list", "keys create", "top"] {
-        line(format_args!("  {program} {words}"));
-    }
-    line(format_args!("\nSet the variables for an application:\n"));
-    line(format_args!("  {}", export(nodes, credentials, directory)));
     if nodes.len() > 1 {
         line(format_args!(
-            "\nTo test a failover, run kill -9 PID: the other nodes keep serving, and the restart command is printed here."
+            "\nTo test a failover, run kill -9 PID. The restart command is printed here."
         ));
     }
     text
@@ -152,11 +138,9 @@ fn export(nodes: &[(Node, u32)], credentials: &Credentials, directory: &Director
     let urls: Vec<&str> = nodes.iter().map(|(node, _)| node.http.as_str()).collect();
     let ca = ca_file(directory).map(|file| shell_line(&[format!("EVERMIND_CA_FILE={file}")]));
     format!(
-        "export EVERMIND_BASE_URL={} EVERMIND_API_KEY={} EVERMIND_LICENCE_KEY={} EVERMIND_ADMIN_TOKEN={}{}{}",
+        "export EVERMIND_BASE_URL={} EVERMIND_API_KEY={}{}{}",
         shell::quote(&urls.join(",")),
         shell::quote(&credentials.api_key),
-        shell::quote(&credentials.licence_key),
-        shell::quote(&credentials.admin_token),
         if ca.is_some() { " " } else { "" },
         ca.unwrap_or_default()
     )
@@ -239,10 +223,10 @@ mod tests {
         ));
         assert!(text.contains(
             "export EVERMIND_BASE_URL=http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603 \
-             EVERMIND_API_KEY=evk_1 EVERMIND_LICENCE_KEY=evl_1 EVERMIND_ADMIN_TOKEN=t-1\n"
+             EVERMIND_API_KEY=evk_1\n"
         ));
         assert!(!text.contains("demo"));
-        assert!(text.contains(" keys create\n") && text.contains(" top\n"));
+        assert!(text.contains(" console\n"));
         directory.close();
     }
 
@@ -250,10 +234,9 @@ mod tests {
     fn the_text_output_names_the_locks_of_the_demo() {
         let directory = Directory::open(None).unwrap();
         let text = text(&nodes(&directory), &credentials(), &directory, true);
-        assert!(text.contains("  http://127.0.0.1:7601/console\n\nThe demo is running."));
         assert!(text.contains("  deploy/production   pipelines wait in a queue\n"));
-        assert!(text.contains(" lock show account"));
-        assert!(text.contains(" lock history deploy/production\n"));
+        assert!(text.lines().count() <= 20, "{text}");
+        assert!(!text.contains("evl_1") && !text.contains("ADMIN_TOKEN"));
         directory.close();
     }
 }

@@ -4,14 +4,17 @@
 //! Each client repeats one round. An error or a lost lock only ends the round, so the workload
 //! outlasts killed nodes and forced releases.
 
+mod environments;
 mod jobs;
+mod scheduled;
 mod sessions;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use evermind_client::{Client, Error, LockGuard};
+use evermind_client::{AcquireRequest, Client, Error, LockGuard, ReleaseOptions, Wait};
 use evermind_process::exit::Failure;
+use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -25,20 +28,11 @@ const LEASE: Duration = Duration::from_secs(15);
 /// The locks that `evermind dev` recommends to look at, each with a description.
 pub(super) const SIGHTS: [(&str, &str); 6] = [
     (jobs::DEPLOYMENT, "pipelines wait in a queue"),
-    (
-        sessions::ACCOUNTS[0],
-        "two sessions deadlock for a minute, again and again",
-    ),
-    (jobs::ENCODERS, "a semaphore with 4 permits"),
-    (jobs::INDEX, "readers share it, and a writer waits for them"),
-    (jobs::ELECTION, "a leader election"),
-    (jobs::EXPORT, "its holder crashes, and the lease expires"),
-];
-
-/// The subcommands of `evermind lock` that `evermind dev` recommends, each with a key.
-pub(super) const COMMANDS: [[&str; 2]; 2] = [
-    ["show", sessions::ACCOUNTS[0]],
-    ["history", jobs::DEPLOYMENT],
+    (environments::FROZEN, "a deploy freeze"),
+    (environments::POOL[0], "one of a pool of three environments"),
+    (scheduled::FAILING, "a job that sometimes fails"),
+    (jobs::CACHE, "its lease is too short, so it gets advice"),
+    (sessions::ACCOUNTS[0], "two sessions deadlock"),
 ];
 
 /// The running workload.
@@ -60,6 +54,8 @@ impl Demo {
             tasks: JoinSet::new(),
         };
         jobs::start(&mut demo);
+        environments::start(&mut demo);
+        scheduled::start(&mut demo);
         sessions::start(&mut demo);
         Ok(demo)
     }
@@ -89,10 +85,20 @@ impl Demo {
     }
 }
 
+/// Returns a request that waits for up to 2 minutes.
+fn request(key: &str, owner: &str, metadata: &Value) -> AcquireRequest {
+    AcquireRequest {
+        owner: Some(owner.to_owned()),
+        metadata: metadata.as_object().cloned(),
+        fifo: true,
+        ..AcquireRequest::new(key, LEASE).with_wait(Wait::lasting(Duration::from_mins(2)))
+    }
+}
+
 /// Holds a lock for `hold_s`, or until it is lost.
 async fn hold(lock: LockGuard, hold_s: RangeInclusive<f64>) -> Result<(), Error> {
     let _ = timeout(random(&hold_s), lock.lost()).await;
-    lock.release().await
+    lock.release_with(ReleaseOptions::success()).await
 }
 
 fn random(range_s: &RangeInclusive<f64>) -> Duration {

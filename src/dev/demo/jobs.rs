@@ -1,36 +1,26 @@
 //! The demo's clients that hold locks with leases.
 
-use std::time::Duration;
-
-use evermind_client::{AcquireRequest, Mode, Wait};
+use evermind_client::{AcquireRequest, Mode};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
-use super::{Demo, LEASE, hold};
+use super::{Demo, hold, random, request};
 
 pub(super) const DEPLOYMENT: &str = "deploy/production";
-pub(super) const ENCODERS: &str = "video/encoders";
-pub(super) const INDEX: &str = "search/index";
-pub(super) const ELECTION: &str = "leader/scheduler";
-pub(super) const EXPORT: &str = "reports/export";
+pub(super) const CACHE: &str = "cache/rebuild";
+const ENCODERS: &str = "video/encoders";
+const INDEX: &str = "search/index";
+const ELECTION: &str = "leader/scheduler";
+const EXPORT: &str = "reports/export";
 
 pub(super) fn start(demo: &mut Demo) {
     deployments(demo);
-    cron_jobs(demo);
     encoders(demo);
     readers_and_writer(demo);
     election(demo);
     orders(demo);
     crashing_export(demo);
-}
-
-/// Returns a request that waits for up to 2 minutes.
-fn request(key: &str, owner: &str, metadata: &Value) -> AcquireRequest {
-    AcquireRequest {
-        owner: Some(owner.to_owned()),
-        metadata: metadata.as_object().cloned(),
-        fifo: true,
-        ..AcquireRequest::new(key, LEASE).with_wait(Wait::lasting(Duration::from_mins(2)))
-    }
+    short_lease(demo);
 }
 
 fn deployments(demo: &mut Demo) {
@@ -40,27 +30,16 @@ fn deployments(demo: &mut Demo) {
         ("storefront", "amara"),
         ("search", "tom"),
     ];
-    for (key, pause_s) in [(DEPLOYMENT, 4.0..=16.0), ("deploy/staging", 30.0..=90.0)] {
-        for (service, author) in services {
-            demo.repeat(pause_s.clone(), move |client| async move {
-                let commit = format!("{:07x}", fastrand::u32(..1 << 28));
-                let metadata = json!({ "service": service, "commit": commit, "author": author });
-                let request = request(key, &format!("ci-{service}"), &metadata);
-                hold(client.lock(&request).await?, 5.0..=14.0).await
+    for (service, author) in services {
+        demo.repeat(4.0..=16.0, move |client| async move {
+            let metadata = json!({
+                "service": service,
+                "commit": format!("{:07x}", fastrand::u32(..1 << 28)),
+                "author": author,
+                "run": format!("https://ci.example.com/runs/{}", fastrand::u16(1000..)),
             });
-        }
-    }
-}
-
-fn cron_jobs(demo: &mut Demo) {
-    for (key, owner, pause_s) in [
-        ("cron/send-invoices", "cron-1", 20.0),
-        ("cron/purge-carts", "cron-2", 35.0),
-        ("cron/refresh-rates", "cron-1", 10.0),
-    ] {
-        demo.repeat(pause_s..=pause_s, move |client| async move {
-            let request = request(key, owner, &Value::Null);
-            hold(client.lock(&request).await?, 3.0..=9.0).await
+            let request = request(DEPLOYMENT, &format!("ci-{service}"), &metadata);
+            hold(client.lock(&request).await?, 5.0..=14.0).await
         });
     }
 }
@@ -102,7 +81,7 @@ fn readers_and_writer(demo: &mut Demo) {
 fn election(demo: &mut Demo) {
     for zone in ["a", "b", "c"] {
         demo.repeat(2.0..=5.0, move |client| async move {
-            let metadata = json!({ "zone": format!("eu-west-1{zone}") });
+            let metadata = json!({ "election": true, "zone": format!("eu-west-1{zone}") });
             let request = request(ELECTION, &format!("scheduler-{zone}"), &metadata);
             hold(client.campaign(&request).await?, 45.0..=90.0).await
         });
@@ -128,5 +107,18 @@ fn crashing_export(demo: &mut Demo) {
             ..request(EXPORT, "report-worker", &json!({ "report": "revenue" }))
         };
         client.acquire(&request).await.map(drop)
+    });
+}
+
+/// A holder whose work outlasts its lease, which the cluster's advice points out.
+fn short_lease(demo: &mut Demo) {
+    demo.repeat(1.0..=3.0, |client| async move {
+        let request = AcquireRequest {
+            lease_ms: Some(1_000),
+            ..request(CACHE, "cache-worker", &Value::Null)
+        };
+        let uuid = client.acquire(&request).await?.value.config.uuid;
+        sleep(random(&(1.2..=2.0))).await;
+        client.release(CACHE, &uuid).await.map(drop)
     });
 }

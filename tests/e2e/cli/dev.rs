@@ -21,7 +21,7 @@ const READY_WITHIN: Duration = Duration::from_secs(40);
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
 
 /// A development cluster, and the JSON that it printed.
-struct Dev {
+pub(super) struct Dev {
     running: Running,
     output: Value,
 }
@@ -53,7 +53,7 @@ impl Dev {
         Self { running, output }
     }
 
-    fn client(&self, index: usize) -> Client {
+    pub(super) fn client(&self, index: usize) -> Client {
         let endpoint = self.output["endpoints"][index]
             .as_str()
             .expect("an endpoint");
@@ -72,7 +72,7 @@ impl Dev {
         self.secret("apiKey")
     }
 
-    fn secret(&self, field: &str) -> String {
+    pub(super) fn secret(&self, field: &str) -> String {
         self.output[field].as_str().expect("a secret").to_owned()
     }
 
@@ -91,7 +91,7 @@ impl Dev {
     }
 
     /// Stops the cluster with Ctrl-C.
-    fn stop(mut self) {
+    pub(super) fn stop(mut self) {
         let pids = self.pids();
         self.running.signal(Signal::SIGINT);
         let status = self
@@ -178,6 +178,11 @@ fn the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
     for key in ["deploy/production", "accounts/alice", "accounts/bob"] {
         until(&format!("{key} has a waiter"), READY_WITHIN, || {
             (read(key)["waiting"].as_u64() > Some(0)).then_some(())
+        });
+    }
+    for (key, field) in [("staging/a", "anyOf"), ("deploy/payments", "hold")] {
+        until(&format!("{key} has {field}"), READY_WITHIN, || {
+            read(key).get(field).map(drop)
         });
     }
     let token = until("the partition is held", READY_WITHIN, || {
@@ -332,7 +337,7 @@ fn a_data_directory_can_be_reused() {
 }
 
 /// Starts a cluster on free ports, where commands with the same `runtime_dir` find it.
-fn fixture(runtime_dir: &Path, more: &[&str]) -> Dev {
+pub(super) fn fixture(runtime_dir: &Path, more: &[&str]) -> Dev {
     let mut command = evermind();
     command.args(["dev", "--json", "--port", "0"]).args(more);
     command.env("XDG_RUNTIME_DIR", runtime_dir);
@@ -341,7 +346,7 @@ fn fixture(runtime_dir: &Path, more: &[&str]) -> Dev {
     Dev::run(command)
 }
 
-fn run_beside(runtime_dir: &Path, line: &str) -> Ended {
+pub(super) fn run_beside(runtime_dir: &Path, line: &str) -> Ended {
     let mut command = evermind();
     command.args(line.split(' '));
     command.env("XDG_RUNTIME_DIR", runtime_dir);

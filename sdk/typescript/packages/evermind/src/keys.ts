@@ -54,7 +54,7 @@ function licenceOptions(args: Arguments): ApiKeyOptions {
   if (licenceKey === '') {
     throw Failure.usage(
       'no licence key given',
-      'set --licenceKey or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, `evermind dev` prints one',
+      'set --licenceKey or EVERMIND_LICENCE_KEY; the operator issues a key with `evermind licences create`, `evermind dev --json` prints one',
     );
   }
   return { licenceKey: checked('licenceKey', licenceKey), endpoint: endpoints(args) };
