@@ -13,6 +13,7 @@ mod lock_run;
 mod manual;
 pub(crate) mod one_address;
 mod optimize;
+mod pools_and_holds;
 mod removed;
 mod scripted_node;
 mod session_run;
