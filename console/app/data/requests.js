@@ -64,7 +64,7 @@ export function useRequests(key, to, onChange) {
       /** @type {Schemas['History']} */
       const page = await get(live.path('history') + query({ key, from: timestamp(from), to: timestamp(to), limit: ENDED_MAX }), signal);
       signal.throwIfAborted();
-      const now = Date.parse(page.now);
+      const now = page.now ? Date.parse(page.now) : Date.now();
       const fresh = page.records.map(toRequest);
       ended = union(fresh.filter(({ end }) => end), ended).sort((a, b) => (b.ended ?? 0) - (a.ended ?? 0));
       const [dropped] = ended.splice(ENDED_MAX);

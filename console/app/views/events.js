@@ -39,12 +39,11 @@ const PROBLEMS = ['failure', 'expired', 'force_released', 'wait_ended'];
 const REASONS = { window_passed: 'timed out', released: 'cancelled' };
 
 /** @param {Entry} entry */
-function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, anyOf, hold, outcomeMessage }) {
+function describe({ type, reason, heldMs, waitedMs, mode, permits, limit, hold, outcomeMessage }) {
   const isRequest = type === 'granted' || type === 'queued';
   const parts = [
     outcomeMessage,
     isRequest && hold && 'hold',
-    isRequest && anyOf && `any of ${anyOf.length}`,
     reason && (REASONS[reason] ?? words(reason)),
     heldMs !== undefined && `held for ${duration(heldMs)}`,
     waitedMs !== undefined && `waited ${duration(waitedMs)}`,

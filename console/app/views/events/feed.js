@@ -101,7 +101,7 @@ export function useFeed(identity, matches, to) {
       const history = await get(live.path('history') + query({ prefix: live.visitor.prefix, to: timestamp(to), limit: RECORDS_MAX }), end.signal);
       if (end.signal.aborted) return;
       const past = replay(history.records);
-      const cutAt = history.cursor ? Date.parse(history.records.at(-1)?.endedAt ?? history.now) : 0;
+      const cutAt = history.cursor ? Date.parse(history.records.at(-1)?.endedAt ?? new Date().toISOString()) : 0;
       completeSince = Math.max(Date.parse(history.completeSince), cutAt);
       entries = [];
       add(past);

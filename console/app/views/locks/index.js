@@ -45,13 +45,13 @@ function queue(lock) {
   return html`<${QueueLength} length=${waiting(lock)} />`;
 }
 
-/** Marks the grants that were released with a delay, which no event reports. @param {string} prefix */
-function useDelayedReleases(prefix) {
+/** Adds the facts that no event reports: a grant's pool, and its release with a delay. @param {string} prefix */
+function useDetails(prefix) {
   /** @type {{ data?: Schemas['LocksPage'] }} */
   const { data } = useRead(live.path('locks') + query({ prefix, limit: 1000 }));
-  for (const { key, fencingToken, released } of data?.locks ?? []) {
-    const holder = released && live.locks.get(key)?.holders.get(fencingToken);
-    if (holder) holder.released = true;
+  for (const { key, fencingToken, released, anyOf } of data?.locks ?? []) {
+    const holder = (released || anyOf) && live.locks.get(key)?.holders.get(fencingToken);
+    if (holder) Object.assign(holder, { released, anyOf });
   }
 }
 
@@ -66,7 +66,7 @@ export function Locks({ visitor, params }) {
   const change = (/** @type {Record<string, string>} */ changes) => setParams({ ...changes, page: '' });
 
   const latest = useLatest(prefix, text);
-  useDelayedReleases(prefix);
+  useDetails(prefix);
   const deadlocked = deadlockedKeys();
   const found = search(locks.values(), text).filter(({ key }) => key.startsWith(prefix));
   const keys = [...found, ...(latest.records ?? []).filter(({ key }) => !locks.has(key))].map(({ key }) => key);
