@@ -227,7 +227,7 @@ impl World {
         match outcome {
             Outcome::Granted(_) => {}
             Outcome::GrantedMember(_, member) => {
-                self.clients[number].keys.retain(|own| key(*own) == *member)
+                self.clients[number].keys.retain(|own| key(*own) == *member);
             }
             other => panic!("seed {seed}: {number}: {other:?}"),
         }

@@ -23,9 +23,9 @@ impl Locks {
         pool: &KeySet,
         ticket: u64,
     ) -> Option<Resource> {
+        crate::mutant!(PoolTakesReservedMember: let ticket = 0);
         let is_free =
             |member: &Resource| self.get(member).is_none_or(|lock| lock.is_free_for(ticket));
-        crate::mutant!(PoolTakesReservedMember: let is_free = |member: &Resource| self.get(member).is_none_or(|lock| lock.grants.is_empty()));
         let members = pool.iter().map(|key| lead.with_key(key));
         let free: Vec<_> = members.filter(is_free).collect();
         let fraction = u128::from(self.next_token().wrapping_mul(GOLDEN));
