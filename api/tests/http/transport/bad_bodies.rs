@@ -79,7 +79,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"k","Key":"k""#, "Key is not a field"),
     (ACQUIRE, r#""key":"k","key":"k""#, "duplicate field key"),
     (ACQUIRE, r#""key":"k","k\u0065y":"k""#, "duplicate field key"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":1,"lease":1"#, "lease is not a field of this request; allowed are key, keys, uuid, extendBy, softFail"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":1,"fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, extendBy, softFail"),
     (RELEASE, r#""key":"k","uuid":"u","fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, after, softFail"),
     // key
     (ACQUIRE, r#""lease":1"#, "key is required"),
@@ -134,7 +134,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     (ACQUIRE, r#""key":"k","fifo":0"#, "fifo must be true or false"),
     // extendBy
     (EXTEND, r#""key":"k","uuid":"u""#, "extendBy is required"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":null"#, "extendBy must be a whole number"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":null"#, "extendBy is required"),
     (EXTEND, r#""key":"k","uuid":"u","extendBy":0"#, "extendBy must be a whole number from 1 to 31622400000"),
     (EXTEND, r#""key":"k","uuid":"u","extendBy":31622400001"#, "extendBy must be a whole number from 1 to 31622400000"),
 ];
