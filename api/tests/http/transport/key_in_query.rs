@@ -134,7 +134,7 @@ async fn credentials_prefixes_and_permissions_are_checked() {
         (API_KEY, ci.as_str(), "ci%2Fjob", 0, ""),
         (API_KEY, ci.as_str(), "prod", 0, "forbidden"),
         // This key may read, but not force.
-        (API_KEY, API_KEY, "k", 2, "forbidden"),
+        (API_KEY, "acme", "k", 2, "forbidden"),
         (ADMIN_TOKEN, ci.as_str(), "ci%2Fjob", 0, "unauthorized"),
     ] {
         for (method, path) in &requests(routes_of, key)[skipped..] {
