@@ -148,7 +148,8 @@ export interface paths {
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
          *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
          *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
+         *     with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
+         *     left, the `hold` permission is enough.
          */
         delete: operations["forceReleaseLock"];
         options?: never;
@@ -184,7 +185,8 @@ export interface paths {
          *     repeat. The next waiter gets the lock immediately. The former holder only finds out at its next
          *     extend or release, which returns 409 `force_released` with the reason, or at its session's next
          *     keep-alive. The protected resource should therefore check fencing tokens. Requires an API key
-         *     with the `force` permission, or the admin token.
+         *     with the `force` permission, or the admin token. For a hold, or a lock with more than 24 h
+         *     left, the `hold` permission is enough.
          */
         delete: operations["forceReleaseLockAsOperator"];
         options?: never;
@@ -214,6 +216,52 @@ export interface paths {
         get: operations["getLock"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/holds": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Hold a lock
+         * @description Acquires a free lock as a hold, for example to freeze deploys, and records that in the audit
+         *     log. It does not wait. The hold has no client: it ends with its lease, or with a force-release.
+         *     Requires an API key with the permissions `acquire` and `hold`, or the admin token, which acts
+         *     through such an API key of the tenant.
+         */
+        post: operations["holdLock"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/holds/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Hold a lock
+         * @description Acquires a free lock as a hold, for example to freeze deploys, and records that in the audit
+         *     log. It does not wait. The hold has no client: it ends with its lease, or with a force-release.
+         *     Requires an API key with the permissions `acquire` and `hold`, or the admin token, which acts
+         *     through such an API key of the tenant.
+         */
+        post: operations["holdLockAsOperator"];
         delete?: never;
         options?: never;
         head?: never;
@@ -492,7 +540,7 @@ export interface paths {
         };
         /**
          * Read the cluster status
-         * @description Returns this node's view of the cluster, without contacting other nodes.
+         * @description Returns this node's view of the cluster. It contacts other nodes only with `probe=true`.
          */
         get: operations["getCluster"];
         put?: never;
@@ -653,6 +701,27 @@ export interface paths {
         patch: operations["updateLicence"];
         trace?: never;
     };
+    "/admin/licences/{id}/keys": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Create an API key of a licence
+         * @description Needs no licence key, so it also works for a built-in licence. Each request creates a new key,
+         *     which is shown only in this response. Requires cluster version 3.
+         */
+        post: operations["createLicenceApiKey"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/licences/{id}/keys/{key}": {
         parameters: {
             query?: never;
@@ -811,6 +880,46 @@ export interface paths {
          * @description Returns the same response as `/v1/history`, but requires the admin token.
          */
         get: operations["getHistoryAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/stats/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Read usage statistics of the busiest locks of any tenant
+         * @description Returns the same response as `/v1/stats/keys`, but requires the admin token.
+         */
+        get: operations["getLockStatisticsAsOperator"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/optimize/{identity}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get advice on the lock settings of any tenant
+         * @description Returns the same response as `/v1/optimize`, but requires the admin token.
+         */
+        get: operations["getRetryCostsAsOperator"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1086,15 +1195,24 @@ export interface components {
              * @description Set for a semaphore: its total number of permits.
              */
             limit?: number;
-            /** @description The lock key. For a multi-key lock, the first key in byte order. */
+            /**
+             * @description The lock key. For a multi-key lock, the first key in byte order. For a pool, the granted
+             *     member, or the first member if none was granted.
+             */
             key: string;
             /** @description Set for a multi-key lock: all its keys. */
             keys?: string[];
+            /** @description Set for a pool: all its members, in byte order. */
+            anyOf?: string[];
             /**
              * Format: int64
              * @description The lease duration in ms. Absent if the lock is tied to a session.
              */
             lease?: number;
+            /** @description True if the request had `noExpiry`. `lease` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
+            /** @description True if the request was for a hold. */
+            hold?: boolean;
             /**
              * Format: int64
              * @description The number of retries. The maximum wait is `retryAttempts` x `retryDelay` ms, plus jitter.
@@ -1132,9 +1250,9 @@ export interface components {
             lockDelay?: number;
         };
         /**
-         * @description A request to acquire a lock. Either `key` or `keys` is required. Any other field can be null,
-         *     which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not exceed
-         *     600000 ms, or 60000 ms with `keys`.
+         * @description A request to acquire a lock. One of `key`, `keys` and `anyOf` is required. Any other field can
+         *     be null, which selects its default. `retryAttempts` x (`retryDelay` + `retryJitter`) must not
+         *     exceed 600000 ms, or 60000 ms with `keys`.
          * @example {
          *       "key": "nightly-report",
          *       "lease": 30000
@@ -1153,11 +1271,31 @@ export interface components {
              */
             keys?: string[] | null;
             /**
+             * @description Instead of `key`: a pool of 2 to 64 distinct keys, at most 4096 bytes in total. Exactly one
+             *     of them is granted, as an exclusive lock, and `config.key` of the response names it. Counts
+             *     against the quota like one key. Requires cluster version 3.
+             */
+            anyOf?: string[] | null;
+            /**
              * Format: int64
-             * @description The lease duration in ms, counted from the grant: 1 ms to 24 h, 10 s by default.
+             * @description The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
+             *     above 24 h requires an exclusive lock, the `hold` permission and cluster version 3.
              * @default 10000
              */
             lease?: number | null;
+            /**
+             * @description Instead of `lease`: if true, the lock is held until it is released. Has the requirements of
+             *     a lease above 24 h, and cannot be combined with `maxHold`.
+             * @default false
+             */
+            noExpiry?: boolean | null;
+            /**
+             * @description If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
+             *     `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
+             *     exclusive lock without a session, the `hold` permission and cluster version 3.
+             * @default false
+             */
+            hold?: boolean | null;
             /**
              * Format: int64
              * @description The number of retries, up to 1000. The request waits in the queue for up to `retryAttempts`
@@ -1226,7 +1364,7 @@ export interface components {
             /**
              * Format: int64
              * @description The maximum time that the lock can be held, including extensions, in ms: at least `lease`,
-             *     and at most 24 h.
+             *     and at most 366 days.
              */
             maxHold?: number | null;
             /**
@@ -1242,6 +1380,11 @@ export interface components {
              *     closed or expires.
              */
             session?: string | null;
+            /**
+             * Format: int64
+             * @description Instead of `retryAttempts`, `retryDelay` and `retryJitter`: the maximum time to wait for the lock, up to 600000 ms, or 60000 ms with `keys`. With 0 the request fails immediately if the lock is held.
+             */
+            wait?: number | null;
         };
         /** @description The response to a successful acquire. */
         AcquireResponse: {
@@ -1270,6 +1413,8 @@ export interface components {
              * @description The remaining lease in ms, at the time when the cluster applied the request.
              */
             expiresIn: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
             /**
              * Format: int64
              * @description The time that the request waited in the queue, in ms. 0 if the request's uuid already held
@@ -1331,8 +1476,9 @@ export interface components {
             /** @description Restricts the API key to locks whose keys start with this prefix. */
             prefix?: string | null;
             /**
-             * @description The permissions: `acquire` (includes extend and release), `read`, and `force` (force-release
-             *     locks, evict waiters, change semaphore limits). The default is `acquire` and `read`.
+             * @description The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
+             *     locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
+             *     and locks with a lease above 24 h). The default is `acquire` and `read`.
              */
             permissions?: string[] | null;
             /**
@@ -1628,13 +1774,13 @@ export interface components {
             diskStalled: boolean;
             /**
              * @description True if there is a leader, and every member is caught up and has its target role. Null if
-             *     another node is the leader: query that node.
+             *     another node is the leader, unless `probe=true` finds an unreachable member.
              */
             healthy: boolean | null;
             /**
              * Format: int64
              * @description The number of additional voters that can fail before quorum is lost; 0 during a membership
-             *     change. Null unless this node is the leader.
+             *     change. Null unless this node is the leader, or the request has `probe=true`.
              */
             failureTolerance: number | null;
             /** @description The scheduled backups, as the responding node knows them. */
@@ -1734,8 +1880,20 @@ export interface components {
              */
             softFail?: boolean | null;
         };
+        /** @description The locks that outlast a deleted API key. */
+        DeletedApiKey: {
+            /**
+             * @description Up to 100 locks that the API key acquired, and whose remaining lease is above 24 h, sorted
+             *     by key. They stay held until they are released, force-released or expire.
+             */
+            longLocks: components["schemas"]["LockView"][];
+            /** @description False if there may be more such locks: list the tenant's locks to find them. */
+            complete: boolean;
+        };
         /**
-         * @description A request to extend a lease. `uuid`, `extendBy`, and either `key` or `keys` are required.
+         * @description A request to change a lease. It requires `uuid`, either `key` or `keys`, and one of `extendBy`,
+         *     `lease` and `noExpiry`. The new remaining lease must not exceed 24 h, or 366 days for an
+         *     exclusive lock and an API key with the `hold` permission.
          * @example {
          *       "extendBy": 30000,
          *       "key": "nightly-report",
@@ -1743,7 +1901,7 @@ export interface components {
          *     }
          */
         ExtendRequest: {
-            /** @description The lock key. For a multi-key lock, any one of its keys. */
+            /** @description The lock key. For a multi-key lock, any one of its keys. For a pool, the granted member. */
             key?: string | null;
             /** @description Instead of `key`: all keys of a multi-key lock. */
             keys?: string[] | null;
@@ -1751,9 +1909,20 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
-             * @description The time to add to the remaining lease, in ms. The new remaining lease must not exceed 24 h.
+             * @description The time to add to the remaining lease, in ms. A lease without expiry does not change.
              */
-            extendBy: number;
+            extendBy?: number | null;
+            /**
+             * Format: int64
+             * @description Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
+             *     one. Requires cluster version 3.
+             */
+            lease?: number | null;
+            /**
+             * @description Instead of `extendBy`: if true, the lease no longer expires. Requires cluster version 3.
+             * @default false
+             */
+            noExpiry?: boolean | null;
             /**
              * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
@@ -1776,6 +1945,8 @@ export interface components {
              * @description The remaining lease in ms, at the time when the cluster applied the request.
              */
             expiresIn: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
             /**
              * Format: int64
              * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
@@ -1933,18 +2104,93 @@ export interface components {
              *     - `key_revoked`: The waiter's API key or licence became invalid.
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
+             *     - `other_member`: The waiter was granted another member of its pool.
              *     - `expired`: The session or the lease expired.
              *     - `closed`: The session was closed.
              *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
              *     - `force_released`: The lock was force-released. Only in history records.
              * @enum {string}
              */
-            end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed" | "force_released";
+            end?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "force_released";
             /**
              * Format: int64
              * @description The time at which the `lockDelay` after an expired lease ended.
              */
             delayEndedMs?: number;
+        };
+        /**
+         * @description A request to hold a lock of a tenant, for example to freeze deploys.
+         * @example {
+         *       "key": "deploy/production",
+         *       "reason": "release freeze"
+         *     }
+         */
+        HoldRequest: {
+            /** @description The lock key: 1 to 512 bytes of UTF-8 without control characters. */
+            key: string;
+            /** @description The reason that refused clients see: 1 to 256 bytes of UTF-8 without control characters. */
+            reason: string;
+            /**
+             * @description The owner label: 1 to 128 bytes of UTF-8 without control characters. The default is the name
+             *     of the admin token, or the id of the API key.
+             */
+            owner?: string | null;
+            /**
+             * Format: int64
+             * @description The duration of the hold in ms, up to 366 days. By default the hold does not expire.
+             */
+            lease?: number | null;
+            /**
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
+        };
+        /** @description A new hold. A force-release with its fencing token ends it. */
+        HoldResponse: {
+            /** @description The lock key. */
+            key: string;
+            /**
+             * Format: int64
+             * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
+             */
+            fencingToken: number;
+            /**
+             * Format: int64
+             * @description The remaining lease in ms.
+             */
+            expiresIn: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
+        };
+        /**
+         * @description An operator's request to create an API key. By default the key can acquire and read all locks of
+         *     its tenant, and does not expire.
+         * @example {
+         *       "name": "ci"
+         *     }
+         */
+        IssueApiKeyRequest: {
+            /** @description A display name: 1 to 128 bytes of UTF-8 without control characters. */
+            name?: string | null;
+            /**
+             * @description The expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+             *     (`2027-01-31T12:00:00Z`). By default the key does not expire.
+             */
+            expires?: string | null;
+            /** @description Restricts the API key to locks whose keys start with this prefix. */
+            prefix?: string | null;
+            /**
+             * @description The permissions: `acquire` (includes extend and release), `read`, `force` (force-release
+             *     locks, evict waiters, change semaphore limits), and `hold` (acquire and force-release holds
+             *     and locks with a lease above 24 h). The default is `acquire` and `read`.
+             */
+            permissions?: string[] | null;
+            /**
+             * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
+             * @default false
+             */
+            softFail?: boolean | null;
         };
         /** @description The usage statistics of one lock. */
         KeyStatistics: {
@@ -2003,7 +2249,7 @@ export interface components {
             busy: number;
             /**
              * Format: int32
-             * @description The lease of the latest acquire, in ms. 0 if it used a session.
+             * @description The lease of the latest acquire, in ms, shown as at most 2^32 - 1. 0 if it used a session.
              */
             lease: number;
             /**
@@ -2020,7 +2266,7 @@ export interface components {
             fifo: boolean;
             /** @description True if the latest acquire was for a shared lock or a semaphore. */
             shared: boolean;
-            /** @description The hold times of the grants that were never extended. */
+            /** @description The hold times of the grants that their holders released, with or without extensions. */
             holds: components["schemas"]["Times"];
             /**
              * @description The wait times of acquires. An acquire that found the lock free counts as 0. For an acquire
@@ -2037,7 +2283,10 @@ export interface components {
              *     longer. A recommended lease is at least twice this duration.
              */
             failover: number;
-            /** @description The recommended changes, most important first. Empty with fewer than 200 acquires. */
+            /**
+             * @description The recommended changes, most important first. Empty with fewer than 200 acquires, unless
+             *     at least 5 leases, and 50 % of all, have expired.
+             */
             advice: components["schemas"]["LockAdvice"][];
         };
         /**
@@ -2146,7 +2395,7 @@ export interface components {
             expires: string | null;
             /** @description The prefix of the lock keys that the API key is restricted to. Null if it is unrestricted. */
             prefix: string | null;
-            /** @description The permissions: any of `acquire`, `read` and `force`. */
+            /** @description The permissions: any of `acquire`, `read`, `force` and `hold`. */
             permissions: string[];
         };
         /** @description One page of licences. */
@@ -2285,18 +2534,33 @@ export interface components {
              *     - `key_revoked`: The waiter's API key or licence became invalid.
              *     - `session_ended`: The waiter's session expired or was closed.
              *     - `limit_lowered`: The semaphore's limit was lowered below the requested number of permits.
+             *     - `other_member`: The waiter was granted another member of its pool.
              *     - `expired`: The session or the lease expired.
              *     - `closed`: The session was closed.
              *     - `force_closed`: The session was closed by an operator, or by an API key with the `force` permission.
              *     - `force_released`: The lock was force-released. Only in history records.
              * @enum {string}
              */
-            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "expired" | "closed" | "force_closed" | "force_released";
+            reason?: "window_passed" | "released" | "disconnected" | "evicted" | "key_revoked" | "session_ended" | "limit_lowered" | "other_member" | "expired" | "closed" | "force_closed" | "force_released";
             /**
              * Format: int64
              * @description The remaining lease in ms. Set on `held` events.
              */
             expiresIn?: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
+            /** @description True on the `held` and `granted` events of a hold, such as a deploy freeze. */
+            hold?: boolean;
+            /**
+             * @description The result of the work that a lock protected, as its holder reports it in the release.
+             *
+             *     - `success`: The work succeeded.
+             *     - `failure`: The work failed.
+             * @enum {string}
+             */
+            outcome?: "success" | "failure";
+            /** @description The holder's note on `outcome`, if it sent one. */
+            outcomeMessage?: string;
             /**
              * Format: int64
              * @description The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
@@ -2338,6 +2602,8 @@ export interface components {
              * @description The remaining lease in ms.
              */
             expiresIn: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
             /**
              * Format: int64
              * @description The grant's fencing token, higher than every earlier token in the cluster. Send it with each write to the protected resource. The resource must reject tokens lower than the highest it has seen.
@@ -2349,8 +2615,8 @@ export interface components {
              */
             waiting: number;
             /**
-             * @description Set if the request was for several locks (`keys`): the key of the first of these locks that
-             *     is held.
+             * @description Set if the request was for several locks (`keys` or `anyOf`): the key of one of these locks
+             *     that is held.
              */
             key?: string;
             /** @description The holder's owner label, if it sent one. */
@@ -2402,6 +2668,10 @@ export interface components {
              * @description The remaining lease in ms.
              */
             expiresIn: number;
+            /** @description True if the lease never expires. `expiresIn` is then 31622400000 (366 days), a lower bound. */
+            noExpiry?: boolean;
+            /** @description True if the lock was acquired as a hold, such as a deploy freeze. */
+            hold?: boolean;
             /**
              * Format: int64
              * @description The time since the grant, in ms. Absent for a grant from before cluster version 2.
@@ -2432,6 +2702,11 @@ export interface components {
             };
             /** @description Set for a multi-key lock: its keys, except those outside the prefix of the API key. */
             keys?: string[];
+            /**
+             * @description Set if the lock was granted from a pool: the pool's members, except those outside the prefix
+             *     of the API key.
+             */
+            anyOf?: string[];
             /** @description Set for a shared lock or a semaphore: its 100 oldest holders. */
             holders?: components["schemas"]["SharedHolder"][];
             /**
@@ -2509,6 +2784,8 @@ export interface components {
              *     node is the leader.
              */
             silenceMs: number | null;
+            /** @description Set with `probe=true`: true if the member answered a probe of the responding node. */
+            reachable?: boolean;
         };
         /**
          * @description A request to change a member's role. The change completes asynchronously.
@@ -2753,7 +3030,7 @@ export interface components {
          *     }
          */
         ReleaseRequest: {
-            /** @description The lock key. For a multi-key lock, any one of its keys. */
+            /** @description The lock key. For a multi-key lock, any one of its keys. For a pool, any member. */
             key?: string | null;
             /** @description Instead of `key`: all keys of a multi-key lock. */
             keys?: string[] | null;
@@ -2761,12 +3038,26 @@ export interface components {
             uuid: string;
             /**
              * Format: int64
-             * @description Delays the next grant: no client can acquire the lock for this many ms, up to 24 h. The
+             * @description Delays the next grant: no client can acquire the lock for this many ms, up to 366 days. The
              *     delay ends early if the lock's lease or session ends. The releasing client stops holding the
              *     lock immediately.
              * @default 0
              */
             after?: number | null;
+            /**
+             * @description The result of the work that a lock protected, as its holder reports it in the release.
+             *
+             *     - `success`: The work succeeded.
+             *     - `failure`: The work failed.
+             * @enum {string|null}
+             */
+            outcome?: "success" | "failure" | null;
+            /**
+             * @description A note on `outcome`, which it requires: 1 to 256 bytes of UTF-8 without control characters.
+             *     Every client that can read the lock sees it. Both fields are ignored below cluster version
+             *     3.
+             */
+            outcomeMessage?: string | null;
             /**
              * @description If true, errors are returned with HTTP status 200 and an unchanged body. Does not apply to malformed JSON, or to the statuses 401, 408, 413, 415, 429 and 504.
              * @default false
@@ -3176,6 +3467,8 @@ export interface components {
             };
             /** @description Set for a multi-key request: its keys, except those outside the prefix of the API key. */
             keys?: string[];
+            /** @description Set for a request for a pool: its members, except those outside the prefix of the API key. */
+            anyOf?: string[];
         };
         /** @description One page of the requests waiting for a lock. */
         WaitersPage: {
@@ -3307,6 +3600,21 @@ export interface components {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `forbidden`: The API key lacks the required permission (200 with `softFail`) */
+        ForbiddenSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
                 "X-Request-Id": components["headers"]["RequestId"];
@@ -3598,6 +3906,22 @@ export interface components {
                 "application/problem+json": components["schemas"]["Problem"];
             };
         };
+        /** @description `lock_held`: Another client holds the lock (200 with `softFail`) */
+        LockHeldSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
         /** @description `lock_not_found`: The lock is not held */
         LockNotFound: {
             headers: {
@@ -3679,6 +4003,22 @@ export interface components {
                 "Evermind-Log-Index": components["headers"]["LogIndex"];
                 "Evermind-Prefer": components["headers"]["Prefer"];
                 "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `no_leader`: The cluster has no leader; nothing was done (200 with `softFail`); `no_cluster`: This node is empty and belongs to no cluster yet; nothing was done; `not_ready`: This node cannot serve the request now, another one may; nothing was done (200 with `softFail`); `restoring`: The cluster replaces a lost cluster and grants no new locks yet; nothing was done (200 with `softFail`); `stopping`: This node is shutting down; nothing was done (200 with `softFail`) */
+        NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "Retry-After": components["headers"]["RetryAfter"];
                 "X-Request-Id": components["headers"]["RequestId"];
                 [name: string]: unknown;
             };
@@ -4290,7 +4630,7 @@ export interface components {
     headers: {
         /** @description `INDEX/MS`: the last applied log entry, and the cluster time, at which the leader checked the first release of the request. For diagnosis. */
         AcceptedAt: string;
-        /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, after at least 200 acquires, and if it differs significantly from the requested lease. */
+        /** @description A recommended lease in ms, based on the recent use of this lock, for example `lease=4200`. Only sent by nodes that run with `--advise`, once the lock has enough samples, and if it differs significantly from the requested lease. */
         Advice: string;
         /** @description The ids of up to 16 clusters that this cluster has succeeded, separated by commas. A client moves to another cluster only if its own is listed. Absent if there are none. */
         Ancestors: string;
@@ -4937,6 +5277,108 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
+    holdLock: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HoldRequest"];
+            };
+        };
+        responses: {
+            /** @description The lock is held; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HoldResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            402: components["responses"]["QuotaExceededSoftLogged"];
+            403: components["responses"]["LicenceInactiveOrForbiddenSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            423: components["responses"]["LockHeldSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    holdLockAsOperator: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HoldRequest"];
+            };
+        };
+        responses: {
+            /** @description The lock is held; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HoldResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            402: components["responses"]["QuotaExceededSoftLogged"];
+            403: components["responses"]["ForbiddenSoftLogged"];
+            404: components["responses"]["NotFoundLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["KindMismatchOrClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            423: components["responses"]["LockHeldSoftLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrNotReadyOrRestoringOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
     listWaiters: {
         parameters: {
             query: {
@@ -5536,7 +5978,10 @@ export interface operations {
     };
     getCluster: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Probe every member, and report the result in `reachable`. Takes up to 2 s. The result is reused for 2 s. */
+                probe?: boolean;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -5562,6 +6007,7 @@ export interface operations {
                     "application/json": components["schemas"]["ClusterStatus"];
                 };
             };
+            400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             403: components["responses"]["LicenceInactiveOrForbidden"];
             421: components["responses"]["WrongCluster"];
@@ -5792,7 +6238,22 @@ export interface operations {
             };
         };
         responses: {
-            200: components["responses"]["SoftFailureLogged"];
+            /** @description The API key is deleted, and its long locks stay held; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeletedApiKey"] | components["schemas"]["Problem"];
+                };
+            };
             /** @description The API key is deleted */
             204: {
                 headers: {
@@ -6031,6 +6492,58 @@ export interface operations {
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
+    createLicenceApiKey: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["IssueApiKeyRequest"];
+            };
+        };
+        responses: {
+            /** @description The new API key; or a failure, if `softFail` is set */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "Retry-After": components["headers"]["RetryAfter"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ApiKeyResponse"] | components["schemas"]["Problem"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveSoftLogged"];
+            404: components["responses"]["LicenceNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            500: components["responses"]["InternalSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
     deleteLicenceApiKey: {
         parameters: {
             query?: never;
@@ -6050,6 +6563,21 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
+            /** @description The API key is deleted, and its long locks stay held */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeletedApiKey"];
+                };
+            };
             /** @description The API key is deleted */
             204: {
                 headers: {
@@ -6388,6 +6916,96 @@ export interface operations {
             503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
         };
     };
+    getLockStatisticsAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description The statistic to sort the locks by, highest first. */
+                sort?: "acquires" | "waited" | "refused" | "expired" | "busy";
+                /** @description The maximum number of entries to return. */
+                limit?: number;
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The statistics of each lock */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LockStatistics"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
+    getRetryCostsAsOperator: {
+        parameters: {
+            query?: {
+                /** @description Only include locks whose key starts with this prefix. */
+                prefix?: string;
+                /** @description Only return advice with this goal. */
+                goal?: "cost" | "latency" | "safety";
+            };
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The tenant that the lock or session belongs to. */
+                identity: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The costs and the advice */
+            200: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RetryCosts"];
+                };
+            };
+            400: components["responses"]["InvalidRequest"];
+            401: components["responses"]["Unauthorized"];
+            404: components["responses"]["NotFound"];
+            421: components["responses"]["WrongCluster"];
+            429: components["responses"]["RateLimited"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStopping"];
+        };
+    };
     listAuditEvents: {
         parameters: {
             query?: {
@@ -6467,7 +7085,10 @@ export interface operations {
     };
     getClusterAsOperator: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Probe every member, and report the result in `reachable`. Takes up to 2 s. The result is reused for 2 s. */
+                probe?: boolean;
+            };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
                 "X-Request-Id"?: components["parameters"]["RequestId"];
@@ -6493,6 +7114,7 @@ export interface operations {
                     "application/json": components["schemas"]["ClusterStatus"];
                 };
             };
+            400: components["responses"]["InvalidRequest"];
             401: components["responses"]["Unauthorized"];
             404: components["responses"]["NotFound"];
             421: components["responses"]["WrongCluster"];
