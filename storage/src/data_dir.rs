@@ -68,6 +68,7 @@ impl Enrolment {
 /// | `node` | the node's id, cluster and start count |
 /// | `member` | the node's name, and the plan of the bootstrap |
 /// | `peers` | the disk history of the node's peers |
+/// | `history` | the history of locks |
 /// | `lock` | empty; locked while the directory is in use |
 /// | `log/` | the Raft log |
 /// | `table/` | the checkpoint of the lock table |

@@ -9,6 +9,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod entry;
 pub mod histogram;
+pub mod history_file;
 pub mod log;
 pub mod preflight;
 pub mod restore;

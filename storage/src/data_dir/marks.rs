@@ -11,7 +11,7 @@ use crate::disk::Disk;
 pub const SET_ASIDE_DIR: &str = "aside-removed";
 
 /// The files that are moved with the log and the snapshots, apart from the `node` file.
-const SMALL_FILES: [&str; 2] = ["member", "peers"];
+const OTHER_FILES: [&str; 3] = ["member", "peers", "history"];
 const NODE_FILE: &str = "node";
 
 /// A durable marker in a data directory.
@@ -104,7 +104,7 @@ fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     sync_both(disk, path, &aside)?;
     // 1. The `node` file moves first. Until it has, `aside` holds only an earlier copy.
     if disk.exists(&path.join(NODE_FILE))? {
-        for file in SMALL_FILES.map(|name| aside.join(name)) {
+        for file in OTHER_FILES.map(|name| aside.join(name)) {
             if disk.exists(&file)? {
                 disk.remove(&file)?;
             }
@@ -114,7 +114,7 @@ fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         move_files(disk, path, &aside, [NODE_FILE])?;
     }
     // 2. Move the rest.
-    move_files(disk, path, &aside, SMALL_FILES)?;
+    move_files(disk, path, &aside, OTHER_FILES)?;
     for name in REQUIRED_DIRS {
         let from = path.join(name);
         if disk.exists(&from)? {

@@ -75,6 +75,7 @@ impl StateMachine {
                 }
             };
             let log_id = entry.log_id;
+            let first_event = self.lock_events.len();
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Membership(membership) => {
@@ -105,6 +106,8 @@ impl StateMachine {
                 }
             }
             state.last_applied = Some(log_id);
+            self.observer
+                .record(&state.table, log_id.index, &self.lock_events[first_event..]);
             responders.extend(responder);
         }
         let progress = state.progress();
@@ -147,6 +150,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             Arc::clone(&self.table),
             Arc::clone(&self.snapshots),
             Arc::clone(&self.executor),
+            Arc::clone(&self.observer),
         )
     }
 

@@ -35,12 +35,20 @@ pub struct Progress {
     pub member_changes: u64,
 }
 
-/// Receives the results of applied log entries, in log order. Methods are called one at a time,
-/// and must not block. Only [`Observer::inspect`] runs under the lock table's mutex.
+/// Receives the results of applied log entries, in log order. Except for [`Observer::persist`],
+/// methods are called one at a time, and must not block. Only [`Observer::inspect`] and
+/// [`Observer::record`] run under the lock table's mutex.
 pub trait Observer: Send + Sync + 'static {
     /// Called after each command, with its events and the table as the command left it. The rest of
     /// the batch may change the table before [`Observer::applied`] reports the command.
     fn inspect(&self, _table: &LockTable, _entry: &Applied, _events: &[Event]) {}
+
+    /// Called after each entry, including blank and membership entries, with its lock events.
+    fn record(&self, _table: &LockTable, _log_index: u64, _events: &[(u64, LockEvent)]) {}
+
+    /// Called on a background thread before a checkpoint or a snapshot is written. A restart does
+    /// not report its entries again, so the observer now stores what it derives from them. May block.
+    fn persist(&self) {}
 
     /// Called after a batch of entries was applied. Each event comes with the index of its entry.
     /// After a restart, replayed entries are reported again.

@@ -69,7 +69,8 @@ impl StateMachine {
         };
         let table = Arc::new(SharedTable::new(state, options.synced, installed));
         let stored = digest.filter(|_| is_checkpoint);
-        let checkpointer = Checkpointer::new(Arc::clone(&table), store, stored);
+        let observer = Arc::clone(&options.observer);
+        let checkpointer = Checkpointer::new(Arc::clone(&table), observer, store, stored);
         let machine = StateMachine {
             table,
             snapshots,

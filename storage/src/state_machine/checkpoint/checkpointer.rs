@@ -8,6 +8,7 @@ use evermind_lock::table::Frozen;
 use super::{CheckpointMeta, META_KEY, UNFINISHED_KEY};
 use crate::codec;
 use crate::state_machine::meta::StateMeta;
+use crate::state_machine::observer::Observer;
 use crate::state_machine::record::{Digest, RawRecord, encode_key, encode_record};
 use crate::state_machine::shared_table::{Changed, FrozenState, SharedTable};
 use crate::state_machine::table::{TableError, TableStore, WriteBatch};
@@ -55,6 +56,7 @@ enum Contents {
 /// checkpoint covers only synced log entries, so it is never ahead of the log after a power cut.
 pub struct Checkpointer {
     shared: Arc<SharedTable>,
+    observer: Arc<dyn Observer>,
     store: Box<dyn TableStore>,
     digest: Digest,
     written: Option<LogId>,
@@ -71,12 +73,14 @@ impl Checkpointer {
     /// `store`, or `None` if those records do not match the lock table and must all be rewritten.
     pub(in crate::state_machine) fn new(
         shared: Arc<SharedTable>,
+        observer: Arc<dyn Observer>,
         store: Box<dyn TableStore>,
         stored: Option<Digest>,
     ) -> Self {
         let (generation, written) = shared.position();
         Self {
             shared,
+            observer,
             store,
             digest: stored.unwrap_or_default(),
             written,
@@ -105,6 +109,7 @@ impl Checkpointer {
             self.waiting = Some(pending);
             return Ok(CheckpointStep::Waiting);
         }
+        self.observer.persist();
         // 3. Write the records, then the header. Meanwhile the store matches no digest: an error
         //    leaves `rewrite` set.
         self.rewrite = true;

@@ -8,6 +8,7 @@ use openraft::RaftSnapshotBuilder;
 use super::file::SnapshotFile;
 use super::store::{SnapshotOrigin, SnapshotStore};
 use crate::blocking::{BlockingExecutor, offload};
+use crate::state_machine::observer::Observer;
 use crate::state_machine::shared_table::{FrozenState, SharedTable};
 use crate::types::TypeConfig;
 
@@ -18,6 +19,7 @@ pub struct SnapshotBuilder {
     table: Arc<SharedTable>,
     snapshots: Arc<SnapshotStore>,
     executor: Arc<dyn BlockingExecutor>,
+    observer: Arc<dyn Observer>,
     state: Option<FrozenState>,
 }
 
@@ -26,12 +28,14 @@ impl SnapshotBuilder {
         table: Arc<SharedTable>,
         snapshots: Arc<SnapshotStore>,
         executor: Arc<dyn BlockingExecutor>,
+        observer: Arc<dyn Observer>,
     ) -> Self {
         let state = Some(table.freeze());
         Self {
             table,
             snapshots,
             executor,
+            observer,
             state,
         }
     }
@@ -49,9 +53,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             return Ok(current.into());
         }
         // 2. Write it to a temporary file while entries are applied to the live table.
+        let observer = Arc::clone(&self.observer);
         let upto = state.meta.last_applied();
         let snapshots = Arc::clone(&self.snapshots);
         let file = offload(&*self.executor, "snapshot-build", move || {
+            observer.persist();
             snapshots.write(state)
         })
         .await?;
