@@ -3,75 +3,91 @@
 //! A record describes one request for one lock: its wait and its grant. When memory is short,
 //! records are evicted from the largest tenant, and there from the largest group of similar
 //! locks. Every eviction raises the time from which reads report the history as complete.
+//!
+//! The history is a deterministic function of the log and of its [`Coverage`]. Nothing in it may
+//! depend on batch boundaries, slot numbers, hashes or the allocator.
 
+mod coverage;
 mod gaps;
 mod groups;
 mod lock;
+mod note;
+mod query;
 mod reading;
 mod record;
 mod store;
-mod wall_times;
+mod time;
 
-use evermind_lock::lock_event::LockEvent;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::RwLock;
+use serde::{Serialize, Serializer};
 
+pub use self::coverage::Coverage;
 pub use self::lock::ENDED_PER_LOCK_MAX;
-pub use self::reading::{Page, Position, Query, Reading};
-pub use self::record::{End, Entry};
+pub use self::note::{End, LogPoint, Note};
+pub use self::query::{Filter, Position, Query};
+pub use self::reading::{Page, Reading};
+pub use self::record::Entry;
 use self::store::Store;
-pub use self::store::{BYTES_MAX, BYTES_PER_IDENTITY_MAX, LastEntry};
-pub use self::wall_times::WallTimes;
+pub use self::store::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX, Image};
+pub use self::time::Moment;
 
-/// A node's history of locks, protected by a mutex.
-#[derive(Debug)]
+/// A node's history of locks, for one writer and many readers. It serializes as an [`Image`].
+#[derive(Debug, Default)]
 pub struct SharedHistory {
-    store: Mutex<Store>,
+    store: RwLock<Store>,
+}
+
+impl Serialize for SharedHistory {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.store.read().image().serialize(serializer)
+    }
 }
 
 impl SharedHistory {
-    /// Creates an empty history that starts after the log entry `last`.
-    pub fn new(last: LastEntry) -> Self {
-        Self {
-            store: Mutex::new(Store::new(last)),
+    /// Adds the notes of whole log entries, in log order. Skips the entries that it already has.
+    pub fn apply(&self, notes: &[Note]) {
+        for entry in notes.chunk_by(|a, b| a.point.log_index == b.point.log_index) {
+            let mut store = self.store.write();
+            if entry[0].point.log_index > store.head.last.log_index {
+                for note in entry {
+                    store.apply(note);
+                }
+            }
         }
     }
 
-    /// Adds the lock events of all log entries up to `last`, each paired with its log index.
-    // Not inlined, so that a profile shows what the history costs.
-    #[inline(never)]
-    pub fn record(&self, events: &[(u64, LockEvent)], last: LastEntry) {
-        let mut store = self.store.lock();
-        for (_, event) in events {
-            store.note(event);
-        }
-        store.advance(last);
-    }
-
-    /// Empties the history, which then starts after `last`. Called when a Raft snapshot is
-    /// installed.
-    pub fn restart(&self, last: LastEntry) {
-        let mut empty = Store::new(last);
-        let mut store = self.store.lock();
-        // A reading in progress must not take later events for earlier ones.
-        empty.stamp = empty.stamp.max(store.stamp);
-        let old = std::mem::replace(&mut *store, empty);
-        drop(store);
+    /// Replaces the history. A reading in progress starts again.
+    pub fn install(&self, image: Image<'_>) {
+        let new = Store::from(image);
+        let old = std::mem::replace(&mut *self.store.write(), new);
+        // Freed after the lock is released.
         drop(old);
+    }
+
+    /// Returns the last log entry that the history reflects.
+    pub fn last(&self) -> LogPoint {
+        self.store.read().head.last
+    }
+
+    /// Returns the summary of the log entries that the history has missed.
+    pub fn coverage(&self) -> Coverage {
+        self.store.read().head.coverage
+    }
+
+    /// Returns the day of cluster time on which old records were last removed.
+    pub fn swept_day(&self) -> u64 {
+        self.store.read().head.swept_day
     }
 
     /// Starts to read the records that match `query`. Events that are added later do not change
     /// the result, but evictions may remove records from it.
     pub fn begin(&self, query: Query) -> Reading {
-        Reading::new(query, &self.store.lock())
+        Reading::new(query, &self.store.read())
     }
 
-    /// Continues a reading, and returns its result once it is finished. Each call is short, because
-    /// the Raft apply loop needs the same mutex.
+    /// Continues a reading, and returns its result once it is finished. Each call is short.
     pub fn step(&self, reading: &mut Reading) -> Option<Page> {
-        let store = self.store.lock();
-        let page = reading.step(&store);
-        MutexGuard::unlock_fair(store);
-        page
+        reading.step(&self.store.read())
     }
 }
 

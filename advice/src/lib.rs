@@ -1,7 +1,7 @@
 //! Lock usage statistics, retry costs, the advice derived from them, and the [`history`] of locks.
 //!
 //! Every node counts the log entries that it applies, so its statistics cover the whole cluster,
-//! back to the node's start or its last installed snapshot. They are neither replicated nor stored.
+//! back to the node's start or its last installed snapshot. Unlike the history, they are not stored.
 //!
 //! Memory use is bounded: see [`RECORDS_MAX`] and [`ARRIVALS_OF_MAX`].
 

@@ -74,6 +74,10 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Returns handles to the node's lock events and statistics, valid for the node's lifetime.
     fn events(&self) -> Events;
 
+    /// Returns the history of locks, up to the last applied entry at least. Fails if the node is
+    /// still loading it.
+    fn history(&self) -> impl Future<Output = Result<Arc<SharedHistory>, NodeError>> + Send;
+
     /// Returns the node's current status, without contacting other nodes.
     fn status(&self) -> NodeStatus;
 
@@ -120,7 +124,7 @@ pub enum Clock {
     Current,
 }
 
-/// A node's recent lock events, and the statistics and the history computed from them.
+/// A node's recent lock events, and the statistics computed from them.
 #[derive(Clone)]
 pub struct Events {
     /// The id of the cluster that produced the events. A cluster restored from backup has a new id.
@@ -129,8 +133,6 @@ pub struct Events {
     pub log: Arc<LockEventLog>,
     /// Usage statistics of the busiest locks.
     pub statistics: Arc<SharedStatistics>,
-    /// The recent grants and waits of each lock.
-    pub history: Arc<SharedHistory>,
 }
 
 /// The conditions that [`Backend::is`] can test.
@@ -212,8 +214,11 @@ impl Backend for Node {
             cluster_id: self.cluster_id(),
             log: Arc::clone(self.lock_events()),
             statistics: Arc::clone(self.statistics()),
-            history: Arc::clone(self.history()),
         }
+    }
+
+    async fn history(&self) -> Result<Arc<SharedHistory>, NodeError> {
+        Node::history(self).await
     }
 
     fn status(&self) -> NodeStatus {

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::events::EndReason;
+use crate::job_outcome::JobOutcome;
 use crate::lock_mode::LockMode;
+use crate::metadata::Metadata;
 
 /// One request for one lock: its wait, if it waited, and its grant, if it got the lock. The fields
 /// that end in `Ms` are cluster times, like `clusterMs` of an event.
@@ -29,6 +31,9 @@ pub struct HistoryRecord {
     /// The lock mode or the number of semaphore permits that was requested.
     #[serde(flatten)]
     pub share: LockMode,
+    /// True if the request was for a hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
     /// The wall-clock time of the record's earliest cluster time, in RFC 3339 format.
     pub started_at: String,
     /// The time at which the request joined the queue. Set together with `ticket`.
@@ -44,11 +49,24 @@ pub struct HistoryRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub downgraded_ms: Option<u64>,
+    /// The time of a release with `after`. The work had finished then, but the lock stayed taken
+    /// until `endedMs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub released_ms: Option<u64>,
+    /// The wall-clock time of `releasedMs`, in RFC 3339 format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub released_at: Option<String>,
     /// The time at which the grant ended, or the wait ended without a grant. Absent while the
     /// request holds the lock or waits for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub ended_ms: Option<u64>,
+    /// The wall-clock time of `endedMs`, in RFC 3339 format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub ended_at: Option<String>,
     /// The reason for the end. Set together with `endedMs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(schema_with = EndReason::schema))]
@@ -57,9 +75,30 @@ pub struct HistoryRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub delay_ended_ms: Option<u64>,
+    /// The outcome that the release reported, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(schema_with = JobOutcome::schema))]
+    pub outcome: Option<JobOutcome>,
+    /// The holder's note on `outcome`, if it sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub outcome_message: Option<String>,
+    /// The metadata with which the lock was granted, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = std::collections::HashMap<String, serde_json::Value>))]
+    pub metadata: Option<Metadata>,
+    /// The number of acquires that were refused without a wait during the grant. Absent if 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub refused: Option<u64>,
 }
 
 impl HistoryRecord {
+    /// Returns the wall-clock time of the release or else of the end, in RFC 3339 format.
+    pub fn finished_at(&self) -> Option<&str> {
+        self.released_at.as_deref().or(self.ended_at.as_deref())
+    }
+
     /// Returns the record's earliest cluster time in ms, which corresponds to `started_at`.
     pub fn started_ms(&self) -> u64 {
         self.queued_ms
@@ -81,6 +120,10 @@ pub struct HistoryPage {
     /// The current cluster time in ms: the time of the last log entry, plus the time since the node
     /// applied that entry.
     pub cluster_ms: u64,
+    /// The node's wall-clock time, in RFC 3339 format. Release 0.2.0 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub now: Option<String>,
     /// The cluster time in ms from which the history is complete: every request that was queued,
     /// granted or ended at or after this time has a record. Older records may be missing. Of
     /// several pages, the highest value applies.

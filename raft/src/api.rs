@@ -181,6 +181,9 @@ pub enum NodeError {
     /// The caller's tenant already has 16 list requests queued on this node.
     #[error("{}", evermind_admission::limits::QUEUED_LISTINGS.refusal.message())]
     TooManyListings,
+    /// The node is loading the history of locks, or copying it from a peer.
+    #[error("this node is still loading the history of locks: try again, or ask another node")]
+    HistoryNotReady,
     /// The leadership transfer failed; contains the reason.
     #[error("the leadership was not transferred: {0}")]
     NotTransferred(String),

@@ -20,7 +20,7 @@
 //! | `writes` | the path of an operation |
 //! | `shared`, `consensus` | the data that tasks share; openraft's configuration |
 //! | `config` | settings, timing profiles and startup errors |
-//! | `time`, `watch`, `waiting` | clocks; lock events; the handle to a node without a cluster |
+//! | `time`, `watch`, `lock_history`, `waiting` | clocks; lock events; their history; the handle to a node without a cluster |
 //!
 //! Only the first two rows see `NodeState`. A task takes just the parts that it uses: `Replica`,
 //! `Leadership`, `PeerDirectory`, `Shutdown` or `Writer`.
@@ -30,6 +30,7 @@ mod consensus;
 mod handle;
 mod leader;
 mod lifecycle;
+mod lock_history;
 mod membership;
 mod peer_handler;
 mod reads;

@@ -4,6 +4,8 @@
 //! similar ones are merged into their common prefix. A gap may therefore cover too many keys, but
 //! never too few.
 
+use super::time::Moment;
+
 const GAPS_MAX: usize = 32;
 const PREFIX_BYTES_MAX: usize = 55;
 
@@ -11,23 +13,29 @@ const PREFIX_BYTES_MAX: usize = 55;
 struct Gap {
     bytes: [u8; PREFIX_BYTES_MAX],
     len: u8,
-    /// The cluster time from which no record of the covered keys is missing, in ms.
-    complete_ms: u64,
+    /// The time from which no record of the covered keys is missing.
+    complete: Moment,
 }
 
 impl Gap {
     /// Creates a gap for one key. The prefix ends with a zero byte, which no key contains, unless
     /// the key is too long.
-    fn of(key: &str, complete_ms: u64) -> Self {
-        let text = shortened(key);
+    fn of(key: &str, complete: Moment) -> Self {
+        let mut gap = Self::of_prefix(key.as_bytes(), complete);
+        gap.set_len(PREFIX_BYTES_MAX.min(key.len() + 1));
+        gap
+    }
+
+    fn of_prefix(prefix: &[u8], complete: Moment) -> Self {
+        let text = shortened(prefix);
         let mut bytes = [0; PREFIX_BYTES_MAX];
         bytes[..text.len()].copy_from_slice(text);
         let mut gap = Self {
             bytes,
             len: 0,
-            complete_ms,
+            complete,
         };
-        gap.set_len(PREFIX_BYTES_MAX.min(text.len() + 1));
+        gap.set_len(text.len());
         gap
     }
 
@@ -45,8 +53,8 @@ impl Gap {
     }
 }
 
-fn shortened(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(PREFIX_BYTES_MAX)]
+fn shortened(text: &[u8]) -> &[u8] {
+    &text[..text.len().min(PREFIX_BYTES_MAX)]
 }
 
 /// The gaps of one tenant, sorted by prefix. No gap covers another.
@@ -54,6 +62,22 @@ fn shortened(text: &str) -> &[u8] {
 pub(super) struct Gaps(Vec<Gap>);
 
 impl Gaps {
+    /// Returns the prefix and the time of each gap.
+    pub(super) fn to_list(&self) -> Vec<(Vec<u8>, Moment)> {
+        self.0
+            .iter()
+            .map(|gap| (gap.prefix().to_vec(), gap.complete))
+            .collect()
+    }
+
+    pub(super) fn from_list(list: &[(Vec<u8>, Moment)]) -> Self {
+        Self(
+            list.iter()
+                .map(|(prefix, complete)| Gap::of_prefix(prefix, *complete))
+                .collect(),
+        )
+    }
+
     /// Returns the index of the gap that covers `gap`, or else the index at which to insert it.
     fn find(&self, gap: &Gap) -> Result<usize, usize> {
         let after = self
@@ -64,11 +88,11 @@ impl Gaps {
         covering.ok_or(after)
     }
 
-    /// Records that `key` has lost its records from before the cluster time `complete_ms`.
-    pub(super) fn add(&mut self, key: &str, complete_ms: u64) {
-        let gap = Gap::of(key, complete_ms);
+    /// Records that `key` has lost its records from before the time `complete`.
+    pub(super) fn add(&mut self, key: &str, complete: Moment) {
+        let gap = Gap::of(key, complete);
         match self.find(&gap) {
-            Ok(at) => self.0[at].complete_ms = self.0[at].complete_ms.max(complete_ms),
+            Ok(at) => self.0[at].complete = self.0[at].complete.max(complete),
             Err(at) => {
                 self.0.reserve_exact(1);
                 self.0.insert(at, gap);
@@ -91,7 +115,7 @@ impl Gaps {
         self.0.retain(|gap| {
             let is_covered = gap.prefix().starts_with(merged.prefix());
             if is_covered {
-                merged.complete_ms = merged.complete_ms.max(gap.complete_ms);
+                merged.complete = merged.complete.max(gap.complete);
             }
             !is_covered
         });
@@ -99,19 +123,19 @@ impl Gaps {
         self.0.insert(at, merged);
     }
 
-    /// Returns the cluster time from which no gap affects `key`, in ms.
-    pub(super) fn key_complete_ms(&self, key: &str) -> u64 {
-        let found = self.find(&Gap::of(key, 0));
-        found.map_or(0, |at| self.0[at].complete_ms)
+    /// Returns the time from which no gap affects `key`.
+    pub(super) fn key_complete(&self, key: &str) -> Moment {
+        let found = self.find(&Gap::of(key, Moment::default()));
+        found.map_or(Moment::default(), |at| self.0[at].complete)
     }
 
-    /// Returns the cluster time from which no gap affects a key that starts with `prefix`, in ms.
-    pub(super) fn prefix_complete_ms(&self, prefix: &str) -> u64 {
-        let prefix = shortened(prefix);
+    /// Returns the time from which no gap affects a key that starts with `prefix`.
+    pub(super) fn prefix_complete(&self, prefix: &str) -> Moment {
+        let prefix = shortened(prefix.as_bytes());
         let overlaps =
             |gap: &&Gap| gap.prefix().starts_with(prefix) || prefix.starts_with(gap.prefix());
-        let times = self.0.iter().filter(overlaps).map(|gap| gap.complete_ms);
-        times.max().unwrap_or(0)
+        let times = self.0.iter().filter(overlaps).map(|gap| gap.complete);
+        times.max().unwrap_or_default()
     }
 
     #[cfg(test)]

@@ -1,14 +1,13 @@
 //! Chooses the lock that loses records when a tenant has too many.
 //!
 //! Plain LRU would let a job with 100,000 one-off keys evict a lock that is used once a day. Locks
-//! are therefore grouped by the pattern of their key and by their number of records. The group that
+//! are therefore grouped by the pattern of their key and by their frequency of use. The group that
 //! uses the most memory gives up its least recently used lock.
 
 /// Pattern 0 is for keys without digits. The other keys are hashed to the remaining patterns.
 const PATTERNS: u8 = 16;
-const TIERS: u8 = 4;
-/// A lock with more records counts as busy.
-const QUIET_RECORDS_MAX: usize = 64;
+/// The number of values of `Lock::tier`.
+const TIERS: u8 = 5;
 const NONE: u32 = u32::MAX;
 
 /// Returns the pattern of a key. A word with a digit counts as an id, and ids do not affect the
@@ -27,16 +26,6 @@ fn pattern(key: &str) -> u8 {
     }
     let hashed = u8::try_from(hash % u32::from(PATTERNS - 1)).unwrap_or_default();
     if has_id { 1 + hashed } else { 0 }
-}
-
-/// Returns the tier of a lock: in its first use, used once, used repeatedly, or busy.
-pub(super) fn tier(open: usize, ended: usize) -> u8 {
-    match ended {
-        _ if open + ended > QUIET_RECORDS_MAX => 3,
-        0 => 0,
-        1 => 1,
-        _ => 2,
-    }
 }
 
 /// A lock's membership in a group, which is a doubly linked list of slots.
@@ -130,6 +119,16 @@ impl Groups {
             NONE => group.newest = member.older,
             newer => members[newer as usize].older = member.older,
         }
+    }
+
+    /// Returns the slots of all locks, group by group, with the least recently used first.
+    pub(super) fn slots(&self, members: &[Member]) -> impl Iterator<Item = u32> {
+        let linked = |slot: u32| (slot != NONE).then_some(slot);
+        self.groups.iter().flat_map(move |group| {
+            std::iter::successors(linked(group.oldest), move |slot| {
+                linked(members[*slot as usize].newer)
+            })
+        })
     }
 
     /// Returns the slot of the lock that loses records next. The tenant must have a lock.

@@ -6,13 +6,21 @@ use evermind_lock::limits::text_bytes;
 use evermind_lock::names::Key;
 
 use super::record::{NAME_BYTES, Record};
+use super::time::Moment;
 
 /// Maximum number of ended records of one lock. Open records do not count.
 pub const ENDED_PER_LOCK_MAX: usize = 1_000;
 /// The memory counted for a lock's slot and its index entries.
 const LOCK_BYTES: usize = 256;
 /// The memory of an open record in a B-tree whose nodes are as empty as they can be.
-const OPEN_BYTES: usize = 288;
+const OPEN_BYTES: usize = 424;
+/// The memory of an ended record. It is a number, so that every build evicts the same records.
+const RECORD_BYTES: usize = 136;
+const _: () = assert!(size_of::<Record>() <= RECORD_BYTES);
+/// A lock with more records counts as busy.
+const QUIET_RECORDS_MAX: usize = 64;
+/// A lock counts as periodic if its records are at least this far apart on average.
+const PERIOD_MS_MIN: u64 = 3_600_000;
 
 #[derive(Debug)]
 pub(super) struct Lock {
@@ -21,33 +29,52 @@ pub(super) struct Lock {
     pub(super) hash: u64,
     /// The index of the lock's tenant.
     pub(super) tenant: usize,
-    /// The cluster time from which no record of this lock is missing, in ms.
-    pub(super) complete_ms: u64,
+    /// The time from which no record of this lock is missing.
+    pub(super) complete: Moment,
     /// The ended records, in the order of their ends.
     pub(super) ended: VecDeque<Record>,
     /// The number of open records. The store keeps them, to save an allocation for each lock.
     pub(super) open: usize,
-    /// The memory of the owner labels of all open and ended records.
-    pub(super) owner_bytes: usize,
+    /// The memory of the texts of all open and ended records.
+    pub(super) text_bytes: usize,
+    /// A wrapping counter of the acquires that were refused without a wait.
+    pub(super) refusals: u32,
+    /// The number of ended records that report a success.
+    pub(super) successes: u32,
 }
 
 impl Lock {
     pub(super) fn bytes(&self) -> usize {
         let key = NAME_BYTES + text_bytes(self.key.as_str().len());
-        let ended = text_bytes(self.ended.capacity() * size_of::<Record>());
-        LOCK_BYTES + key + ended + self.open * OPEN_BYTES + self.owner_bytes
+        // The largest capacity that `push_ended` can have reserved.
+        let capacity = self.ended.len() + self.ended.len() / 4;
+        let ended = text_bytes(capacity * RECORD_BYTES);
+        LOCK_BYTES + key + ended + self.open * OPEN_BYTES + self.text_bytes
+    }
+
+    /// Returns the tier of the lock: in its first use, used once, used repeatedly, periodic, or busy.
+    pub(super) fn tier(&self) -> u8 {
+        let date_ms = |at: usize| self.ended[at].ended_wall_ms;
+        match self.ended.len() {
+            len if self.open + len > QUIET_RECORDS_MAX => 4,
+            0 => 0,
+            1 => 1,
+            len if date_ms(len - 1).saturating_sub(date_ms(0)) < len as u64 * PERIOD_MS_MIN => 2,
+            _ => 3,
+        }
     }
 
     pub(super) fn push_ended(&mut self, record: Record) {
+        self.text_bytes += record.text_bytes();
+        self.successes += u32::from(record.has_succeeded());
         let len = self.ended.len();
         if len == ENDED_PER_LOCK_MAX {
             self.evict_oldest();
         } else if len == self.ended.capacity() {
             // Most locks have one record, and the default growth would allocate four.
             self.ended
-                .reserve_exact((len / 2 + 1).min(ENDED_PER_LOCK_MAX - len));
+                .reserve_exact((len / 4 + 1).min(ENDED_PER_LOCK_MAX - len));
         }
-        self.owner_bytes += record.owner_bytes();
         self.ended.push_back(record);
     }
 
@@ -59,14 +86,36 @@ impl Lock {
         self.ended.shrink_to_fit();
     }
 
+    /// Evicts the records that ended before the cluster time `ms`. Returns `false` if there are none.
+    pub(super) fn evict_before(&mut self, ms: u64) -> bool {
+        let count = self
+            .ended
+            .partition_point(|record| record.changed().cluster_ms < ms);
+        for _ in 0..count {
+            self.evict(0);
+        }
+        if count > 0 {
+            self.ended.shrink_to_fit();
+        }
+        count > 0
+    }
+
+    /// Evicts the oldest record. The latest success goes last, so that failures cannot hide it.
     fn evict_oldest(&mut self) {
-        if let Some(record) = self.ended.pop_front() {
-            self.owner_bytes -= record.owner_bytes();
+        let is_spared =
+            self.successes == 1 && self.ended.len() > 1 && self.ended[0].has_succeeded();
+        self.evict(usize::from(is_spared));
+    }
+
+    fn evict(&mut self, at: usize) {
+        if let Some(record) = self.ended.remove(at) {
+            self.text_bytes -= record.text_bytes();
+            self.successes -= u32::from(record.has_succeeded());
             self.note_evicted(&record);
         }
     }
 
     pub(super) fn note_evicted(&mut self, record: &Record) {
-        self.complete_ms = self.complete_ms.max(record.irrelevant_from_ms());
+        self.complete = self.complete.max(record.changed().next());
     }
 }

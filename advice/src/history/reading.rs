@@ -5,45 +5,19 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::names::{IdentityId, Key, Resource};
+use evermind_lock::names::Resource;
 
+use super::coverage::Coverage;
 use super::lock::Lock;
+use super::query::{Position, Query};
 use super::record::{Entry, Record};
-use super::store::{Open, Store};
-use super::wall_times::WallTimes;
+use super::store::Store;
+use super::time::Moment;
 
 /// A step ends once it has visited this many slots and records. It finishes its last lock.
 pub(super) const STEP_WORK: usize = 2_048;
 /// The bit of a rank that sorts open records before ended ones.
 const IS_OPEN: u64 = 1 << 63;
-
-/// Selects the records of a page.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Query {
-    /// The tenant whose locks are read.
-    pub identity: IdentityId,
-    /// Only the lock with this key.
-    pub key: Option<Key>,
-    /// Only locks whose keys start with this prefix. Ignored if `key` is set.
-    pub prefix: String,
-    /// Omits the records that ended before this cluster time, in ms.
-    pub since_ms: u64,
-    /// The maximum number of records.
-    pub limit: usize,
-    /// The end of the previous page, which may come from another node.
-    pub after: Option<Position>,
-}
-
-/// A position in a listing of records. Valid on every node that has applied `log_index`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Position {
-    /// The index of the last log entry that the listing reflects.
-    pub log_index: u64,
-    /// An opaque number for the last event that the listing reflects.
-    pub stamp: u64,
-    /// An opaque number for the last record that was listed.
-    pub rank: u64,
-}
 
 /// The result of a [`Reading`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,14 +25,14 @@ pub struct Page {
     /// The open records by their grant or else their queueing, and then the ended records by their
     /// end. Both are newest first.
     pub entries: Vec<Entry>,
-    /// Every request that was queued, granted or ended at or after this cluster time has a record.
-    pub complete_since_ms: u64,
+    /// Every request that was queued, granted or ended at or after this time has a record.
+    pub complete_since: Moment,
     /// The index of the last log entry that the records reflect.
     pub log_index: u64,
     /// The position for the next page; `None` if this page is the last.
     pub next: Option<Position>,
-    /// Converts the cluster times of this page.
-    pub wall_times: WallTimes,
+    /// The cluster time of the last log entry in the history, in ms.
+    pub last_ms: u64,
 }
 
 /// A read of one page that is in progress.
@@ -69,47 +43,53 @@ pub struct Reading {
     next_slot: u32,
     /// The records with the highest ranks so far. One more than the limit shows that a page follows.
     found: BTreeMap<u64, Entry>,
-    complete_ms: u64,
+    complete: Moment,
+    coverage: Coverage,
 }
 
 impl Reading {
     pub(super) fn new(query: Query, store: &Store) -> Self {
         Self {
             position: query.after.unwrap_or(Position {
-                log_index: store.log_index,
-                stamp: store.stamp.get(),
+                log_index: store.head.last.log_index,
+                stamp: store.head.stamp.get(),
                 rank: u64::MAX,
             }),
             query,
             next_slot: 0,
             found: BTreeMap::new(),
-            complete_ms: 0,
+            complete: Moment::default(),
+            coverage: store.head.coverage,
         }
     }
 
     pub(super) fn step(&mut self, store: &Store) -> Option<Page> {
+        // A peer's history has replaced this one, and has other slots.
+        if store.head.coverage != self.coverage {
+            *self = Self::new(self.query.clone(), store);
+        }
         let Some(&tenant) = store.identities.get(&self.query.identity) else {
-            return Some(self.finish(store, 0));
+            return Some(self.finish(store, Moment::default()));
         };
         let gaps = &store.tenants[tenant].gaps;
         if let Some(key) = self.query.key.clone() {
             let identity = self.query.identity.clone();
             let resource = Resource { identity, key };
-            let mut gap_ms = gaps.key_complete_ms(resource.key.as_str());
+            let mut gap = gaps.key_complete(resource.key.as_str());
             if let Some(slot) = store.find(&resource)
                 && let Some(lock) = &store.locks[slot as usize]
             {
                 // The lock's own time includes the gaps from before it was added.
-                gap_ms = 0;
+                gap = Moment::default();
                 self.visit(store, slot, lock);
             }
-            return Some(self.finish(store, gap_ms));
+            return Some(self.finish(store, gap));
         }
         let mut work = 0;
         while work < STEP_WORK {
             let Some(lock) = store.locks.get(self.next_slot as usize) else {
                 // The gaps are read last, so that they include the locks evicted between steps.
-                return Some(self.finish(store, gaps.prefix_complete_ms(&self.query.prefix)));
+                return Some(self.finish(store, gaps.prefix_complete(&self.query.prefix)));
             };
             if let Some(lock) = lock
                 && lock.tenant == tenant
@@ -126,24 +106,35 @@ impl Reading {
 
     /// Offers a lock's records, newest first, so that few of them are copied in vain.
     fn visit(&mut self, store: &Store, slot: u32, lock: &Lock) {
-        self.complete_ms = self.complete_ms.max(lock.complete_ms);
-        if lock.open > 0 {
-            for (_, record) in store.open.range(Open::all_of(slot)).rev() {
-                self.offer(&lock.key, record);
-            }
-        }
-        for record in lock.ended.iter().rev() {
-            self.offer(&lock.key, record);
+        self.complete = self.complete.max(lock.complete);
+        let open = (lock.open > 0).then(|| store.open_of(slot).rev());
+        let open = open.into_iter().flatten().map(|(_, record)| record);
+        let records = open.chain(lock.ended.iter().rev());
+        if !self.query.filter.is_latest_only {
+            records.for_each(|record| self.offer(lock, record));
+        } else if let Some(record) = records.max_by_key(|record| self.rank(lock, record)) {
+            self.offer(lock, record);
         }
     }
 
-    fn offer(&mut self, key: &Key, record: &Record) {
+    /// Returns the sort key of a record; `None` if the record is not part of the listing.
+    fn rank(&self, lock: &Lock, record: &Record) -> Option<u64> {
         let at = self.position.stamp;
         let rank = match record.ended.filter(|ended| ended.get() <= at) {
-            Some(ended) => (ended.ms() >= self.query.since_ms).then(|| ended.get()),
-            None => record.opened(at).map(|opened| IS_OPEN | opened.get()),
+            Some(ended) => ended.get(),
+            None => IS_OPEN | record.opened(at)?.get(),
         };
-        let Some(rank) = rank.filter(|rank| *rank < self.position.rank) else {
+        self.query
+            .filter
+            .accepts(&lock.key, record, at)
+            .then_some(rank)
+    }
+
+    fn offer(&mut self, lock: &Lock, record: &Record) {
+        let Some(rank) = self
+            .rank(lock, record)
+            .filter(|rank| *rank < self.position.rank)
+        else {
             return;
         };
         if self.found.len() > self.query.limit
@@ -154,22 +145,23 @@ impl Reading {
             }
             lowest.remove();
         }
-        self.found.insert(rank, record.entry(key, at));
+        let entry = record.entry(&lock.key, lock.refusals, self.position.stamp);
+        self.found.insert(rank, entry);
     }
 
-    fn finish(&mut self, store: &Store, gap_ms: u64) -> Page {
+    fn finish(&mut self, store: &Store, gap: Moment) -> Page {
         let mut found = std::mem::take(&mut self.found);
         let has_more = found.len() > self.query.limit && found.pop_first().is_some();
         let last = found.keys().next().filter(|_| has_more);
         Page {
-            complete_since_ms: self.complete_ms.max(gap_ms).max(store.since_ms),
+            complete_since: self.complete.max(gap).max(store.head.since),
             log_index: self.position.log_index,
             next: last.map(|&rank| Position {
                 rank,
                 ..self.position
             }),
             entries: found.into_values().rev().collect(),
-            wall_times: store.wall_times.clone(),
+            last_ms: store.head.last.at.cluster_ms,
         }
     }
 }

@@ -3,64 +3,23 @@
 use std::num::NonZeroU64;
 
 use evermind_lock::claim::LockMode;
+use evermind_lock::command::Description;
 use evermind_lock::limits::text_bytes;
-use evermind_lock::lock_event::{LockEvent, WaitEnd};
-use evermind_lock::names::{Key, Owner};
+use evermind_lock::names::{Key, OutcomeMessage};
+use serde::{Deserialize, Serialize};
+
+use super::note::{End, Event, Open, texts};
+use super::time::{Moment, Stamp};
 
 /// The memory of a name in addition to its text: the reference count, the length and alignment.
 pub(super) const NAME_BYTES: usize = 32;
 
-const COUNTER_BITS: u32 = 20;
-const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
-
-/// A cluster time, and a counter that orders the events within that millisecond. An event has the
-/// same stamp on every node. The counter is 1 if the time was inferred from a later event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Stamp(NonZeroU64);
-
-impl Stamp {
-    /// Returns a stamp before all events at `ms`.
-    pub(super) fn inferred(ms: u64) -> Self {
-        Self(NonZeroU64::MIN | (ms << COUNTER_BITS))
-    }
-
-    /// Returns the stamp of the next event, which happens at `ms`.
-    pub(super) fn next(self, ms: u64) -> Self {
-        let last = self.max(Self::inferred(ms)).0;
-        Self(last.saturating_add(u64::from(last.get() & COUNTER_MAX < COUNTER_MAX)))
-    }
-
-    pub(super) fn is_inferred(self) -> bool {
-        self.get() & COUNTER_MAX == 1
-    }
-
-    pub(super) fn ms(self) -> u64 {
-        self.get() >> COUNTER_BITS
-    }
-
-    pub(super) fn get(self) -> u64 {
-        self.0.get()
-    }
-}
-
-/// The way in which a grant, or a wait without a grant, ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
-    /// The holder released the lock.
-    Released,
-    /// The holder's lease or session expired.
-    Expired,
-    /// The lock was force-released.
-    ForceReleased,
-    /// The request left the queue without getting the lock.
-    NotGranted(WaitEnd),
-}
-
 /// The stored form of an [`Entry`].
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Record {
-    pub(super) owner: Option<Owner>,
+    pub(super) description: Description,
     pub(super) mode: LockMode,
+    pub(super) is_hold: bool,
     pub(super) ticket: u64,
     pub(super) token: Option<NonZeroU64>,
     pub(super) queued: Option<Stamp>,
@@ -69,18 +28,28 @@ pub(super) struct Record {
     pub(super) ended: Option<Stamp>,
     pub(super) end: Option<End>,
     pub(super) delay_ended: Option<Stamp>,
+    pub(super) released: Option<Stamp>,
+    pub(super) started_wall_ms: u64,
+    pub(super) released_wall_ms: u64,
+    pub(super) ended_wall_ms: u64,
+    pub(super) is_success: Option<bool>,
+    pub(super) message: Option<OutcomeMessage>,
+    /// The refusals during the grant. While the record is open, the lock's counter at its start.
+    pub(super) refused: u32,
 }
 
-/// One request for one lock: its wait, if it waited, and its grant, if it got the lock. All times
-/// are cluster times in ms.
+/// One request for one lock: its wait, if it waited, and its grant, if it got the lock. Times are
+/// cluster times, unless their name says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The lock's key.
     pub key: Key,
-    /// The client's owner label.
-    pub owner: Option<Owner>,
+    /// The client's owner label, and the metadata of a grant.
+    pub description: Description,
     /// The mode in which the lock was requested.
     pub mode: LockMode,
+    /// True if the request was for a hold.
+    pub is_hold: bool,
     /// The queue ticket, and the time at which the request joined the queue.
     pub queued: Option<(u64, u64)>,
     /// The fencing token of the grant.
@@ -90,31 +59,90 @@ pub struct Entry {
     /// The time at which the exclusive grant became a shared one.
     pub downgraded_ms: Option<u64>,
     /// The kind and the time of the end; `None` while the request holds the lock or waits.
-    pub ended: Option<(End, u64)>,
+    pub ended: Option<(End, Moment)>,
     /// The time at which the lock delay after the expiry ended.
     pub delay_ended_ms: Option<u64>,
+    /// The date of the earliest time of the request, in ms since 1970.
+    pub started_wall_ms: u64,
+    /// The time of a release that took effect only later.
+    pub released: Option<Moment>,
+    /// The outcome that the release reported.
+    pub is_success: Option<bool>,
+    /// The holder's note on the outcome.
+    pub message: Option<OutcomeMessage>,
+    /// The number of acquires that were refused without a wait during the grant.
+    pub refused: u32,
 }
 
 impl Record {
-    /// Creates a record with the owner and the mode of `event`.
-    pub(super) fn of(event: &LockEvent) -> Self {
-        Self {
-            owner: event.description().and_then(|text| text.owner.clone()),
-            mode: event.mode(),
+    /// Creates the record of a wait or a grant that begins at `start`, if that is known. `event`
+    /// happens at `now`.
+    pub(super) fn new(event: &Event, id: Open, start: Option<Stamp>, now: Moment) -> Self {
+        let mut record = Self {
+            description: event.description.clone(),
+            mode: event.mode,
+            is_hold: event.is_hold,
+            started_wall_ms: start.map_or(now, |start| now.moved_to(start.ms())).wall_ms,
             ..Self::default()
+        };
+        match id {
+            Open::Wait(ticket) => (record.ticket, record.queued) = (ticket, start),
+            Open::Grant(token) => (record.token, record.granted) = (NonZeroU64::new(token), start),
+        }
+        record
+    }
+
+    /// Reconstructs a wait or a grant from the event that ends it. Its start was evicted or missed.
+    pub(super) fn inferred(event: &Event, id: Open, now: Moment) -> Self {
+        let start_ms = event.age_ms.map(|ms| now.cluster_ms.saturating_sub(ms));
+        Self::new(event, id, start_ms.map(Stamp::inferred), now)
+    }
+
+    pub(super) fn add_outcome(&mut self, event: &Event) {
+        if self.is_success.is_none() {
+            self.is_success = event.is_success;
+            self.message.clone_from(&event.message);
         }
     }
 
-    /// Returns the memory of the owner label, as if no other record shared it.
-    pub(super) fn owner_bytes(&self) -> usize {
-        let owner = self.owner.as_ref();
-        owner.map_or(0, |owner| NAME_BYTES + text_bytes(owner.as_str().len()))
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.is_success == Some(true)
     }
 
-    /// Returns the cluster time from which the history is complete without this record.
-    pub(super) fn irrelevant_from_ms(&self) -> u64 {
-        let last = self.ended.or(self.granted).or(self.queued);
-        last.map_or(0, |stamp| stamp.ms() + 1)
+    /// Returns the memory of the record's texts, as if no other record shared them.
+    pub(super) fn text_bytes(&self) -> usize {
+        let texts = texts(&self.description, self.message.as_ref());
+        texts.map(|text| NAME_BYTES + text_bytes(text.len())).sum()
+    }
+
+    /// Returns the time at which the request ended, or else was granted or queued.
+    pub(super) fn changed(&self) -> Moment {
+        if let Some(ended) = self.ended {
+            return ended.dated(self.ended_wall_ms);
+        }
+        let start = self.queued.or(self.granted);
+        let start = start.map_or_else(Moment::default, |stamp| stamp.dated(self.started_wall_ms));
+        self.granted
+            .map_or(start, |stamp| start.moved_to(stamp.ms()))
+    }
+
+    /// Returns `true` if the lock had been granted at the stamp `at`.
+    pub(super) fn is_granted(&self, at: u64) -> bool {
+        self.token.is_some() && self.granted.is_none_or(|stamp| stamp.get() <= at)
+    }
+
+    /// Returns `true` for a grant that had ended or had been released at the stamp `at`.
+    pub(super) fn is_finished(&self, at: u64) -> bool {
+        self.token.is_some()
+            && self
+                .released
+                .or(self.ended)
+                .is_some_and(|stamp| stamp.get() <= at)
+    }
+
+    /// Returns the outcome as of the stamp `at`.
+    pub(super) fn outcome(&self, at: u64) -> Option<bool> {
+        self.is_success.filter(|_| self.is_finished(at))
     }
 
     /// Returns the stamp of the request's grant or else its queueing, as of the stamp `at`. Returns
@@ -125,20 +153,37 @@ impl Record {
         last.filter(|stamp| !stamp.is_inferred())
     }
 
-    /// Returns the record as it was after the event with the stamp `at`.
-    pub(super) fn entry(&self, key: &Key, at: u64) -> Entry {
-        let ms = |stamp: Option<Stamp>| stamp.filter(|stamp| stamp.get() <= at).map(Stamp::ms);
-        let is_waiting = self.granted.is_some_and(|stamp| stamp.get() > at);
+    /// Returns the record as it was after the event with the stamp `at`. Only the number of
+    /// refusals is current; `refusals` is the lock's counter.
+    pub(super) fn entry(&self, key: &Key, refusals: u32, at: u64) -> Entry {
+        let past = |stamp: Option<Stamp>| stamp.filter(|stamp| stamp.get() <= at);
+        let ms = |stamp| past(stamp).map(Stamp::ms);
+        let dated = |stamp, wall_ms| past(stamp).map(|stamp| stamp.dated(wall_ms));
+        let is_granted = self.is_granted(at);
+        let is_success = self.outcome(at);
         Entry {
             key: key.clone(),
-            owner: self.owner.clone(),
+            description: Description {
+                owner: self.description.owner.clone(),
+                metadata: self.description.metadata.clone().filter(|_| is_granted),
+            },
             mode: self.mode,
+            is_hold: self.is_hold,
             queued: ms(self.queued).map(|ms| (self.ticket, ms)),
-            fencing_token: self.token.filter(|_| !is_waiting).map(NonZeroU64::get),
+            fencing_token: self.token.filter(|_| is_granted).map(NonZeroU64::get),
             granted_ms: ms(self.granted),
             downgraded_ms: ms(self.downgraded),
-            ended: self.end.zip(ms(self.ended)),
+            ended: self.end.zip(dated(self.ended, self.ended_wall_ms)),
             delay_ended_ms: ms(self.delay_ended),
+            started_wall_ms: self.started_wall_ms,
+            released: dated(self.released, self.released_wall_ms),
+            is_success,
+            message: self.message.clone().filter(|_| is_success.is_some()),
+            refused: match self.ended {
+                _ if !is_granted => 0,
+                Some(_) => self.refused,
+                None => refusals.wrapping_sub(self.refused),
+            },
         }
     }
 }

@@ -1,51 +1,42 @@
-//! Turns lock events into records.
+//! The records of all locks, and their indexes.
 
 mod eviction;
+mod image;
+mod recording;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
-use std::num::NonZeroU64;
-use std::ops::RangeInclusive;
 
-use evermind_lock::lock_event::{LockChange, LockEvent};
 use evermind_lock::names::{IdentityId, Resource};
+use serde::{Deserialize, Serialize};
 
-pub use self::eviction::{BYTES_MAX, BYTES_PER_IDENTITY_MAX};
+pub use self::eviction::{AGE_DAYS_MAX, BYTES_MAX, BYTES_PER_IDENTITY_MAX};
+pub use self::image::Image;
+use super::coverage::Coverage;
 use super::gaps::Gaps;
 use super::groups::{Groups, Member};
 use super::lock::Lock;
-use super::record::{End, Record, Stamp};
-use super::wall_times::WallTimes;
+use super::note::{LogPoint, Open};
+use super::record::Record;
+use super::time::{Moment, Stamp};
 use crate::hashing::{HashedAlready, random_hasher};
 
-/// The last log entry that a node has applied.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LastEntry {
-    /// The entry's index in the Raft log.
-    pub log_index: u64,
-    /// The entry's cluster time, in ms.
-    pub cluster_ms: u64,
-    /// The entry's wall-clock time, in ms since 1970; 0 if no entry has had a timestamp.
-    pub wall_ms: u64,
-}
-
-/// Identifies an open record within its lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Open {
-    /// The grant with this fencing token.
-    Grant(u64),
-    /// The wait with this ticket.
-    Wait(u64),
-}
-
-impl Open {
-    pub(super) fn all_of(slot: u32) -> RangeInclusive<(u32, Self)> {
-        (slot, Self::Grant(0))..=(slot, Self::Wait(u64::MAX))
-    }
+/// The position of a history in the log.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub(super) last: LogPoint,
+    pub(super) coverage: Coverage,
+    /// The time from which the history has seen every event.
+    pub(super) since: Moment,
+    /// The stamp of the last event.
+    pub(super) stamp: Stamp,
+    /// The day of cluster time on which old records were last removed.
+    pub(super) swept_day: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct Tenant {
+    identity: IdentityId,
     pub(super) groups: Groups,
     pub(super) gaps: Gaps,
 }
@@ -66,17 +57,12 @@ pub(super) struct Store {
     /// Pairs of the binary logarithm of a tenant's memory, and the tenant's index.
     by_size: BTreeSet<(u32, usize)>,
     pub(super) bytes: usize,
-    /// The first cluster time of which this node has seen every event, in ms.
-    pub(super) since_ms: u64,
-    /// The stamp of the last event.
-    pub(super) stamp: Stamp,
-    pub(super) log_index: u64,
-    pub(super) wall_times: WallTimes,
+    pub(super) head: Head,
 }
 
-impl Store {
-    pub(super) fn new(last: LastEntry) -> Self {
-        let mut store = Self {
+impl Default for Store {
+    fn default() -> Self {
+        Self {
             hasher: random_hasher(),
             slots: HashMap::default(),
             locks: Vec::new(),
@@ -87,87 +73,30 @@ impl Store {
             tenants: Vec::new(),
             by_size: BTreeSet::new(),
             bytes: 0,
-            since_ms: last.cluster_ms + 1,
-            stamp: Stamp::inferred(last.cluster_ms),
-            log_index: 0,
-            wall_times: WallTimes::default(),
-        };
-        store.advance(last);
-        store
+            head: Head {
+                last: LogPoint::default(),
+                coverage: Coverage::default(),
+                since: Moment::default().next(),
+                stamp: Stamp::inferred(0),
+                swept_day: 0,
+            },
+        }
+    }
+}
+
+impl Store {
+    /// Returns the open records of a lock: its grants, and then its waits.
+    pub(super) fn open_of(&self, slot: u32) -> impl DoubleEndedIterator<Item = (Open, &Record)> {
+        let all = (slot, Open::Grant(0))..=(slot, Open::Wait(u64::MAX));
+        self.open.range(all).map(|((_, id), record)| (*id, record))
     }
 
-    pub(super) fn advance(&mut self, last: LastEntry) {
-        self.log_index = last.log_index;
-        self.wall_times.note(last.cluster_ms, last.wall_ms);
-    }
-
-    pub(super) fn note(&mut self, event: &LockEvent) {
-        // Other nodes have seen more events of that millisecond, and would give other stamps.
-        if event.at_ms < self.since_ms {
-            return;
-        }
-        let (id, end) = match event.change {
-            LockChange::Queued(ticket) => (Open::Wait(ticket), None),
-            LockChange::WaitEnded(ticket, why) => (Open::Wait(ticket), Some(End::NotGranted(why))),
-            LockChange::Granted(token, _) => (Open::Grant(token), None),
-            LockChange::Released(token) => (Open::Grant(token), Some(End::Released)),
-            LockChange::Expired(token) => (Open::Grant(token), Some(End::Expired)),
-            LockChange::ForceReleased(token) => (Open::Grant(token), Some(End::ForceReleased)),
-            LockChange::Downgraded(token) | LockChange::DelayEnded(token) => {
-                return self.annotate(event, token);
-            }
-            LockChange::Extended(_)
-            | LockChange::SessionEnded(_)
-            | LockChange::LimitChanged(_)
-            | LockChange::ReleaseDeferred(_)
-            | LockChange::Used(_) => return,
-        };
-        self.stamp = self.stamp.next(event.at_ms);
-        let now = Some(self.stamp);
-        let slot = self.slot(&event.resource);
-        if end.is_some() {
-            let mut record = self.take(slot, id).unwrap_or_else(|| inferred(event, id));
-            (record.ended, record.end) = (now, end);
-            self.lock(slot).push_ended(record);
-        } else {
-            let mut record = Record::of(event);
-            match id {
-                Open::Wait(ticket) => (record.ticket, record.queued) = (ticket, now),
-                Open::Grant(token) => {
-                    (record.token, record.granted) = (NonZeroU64::new(token), now);
-                }
-            }
-            if let LockChange::Granted(_, Some(ticket)) = event.change {
-                let wait = self.take(slot, Open::Wait(ticket));
-                let inferred = Stamp::inferred(event.asked.since_ms);
-                record.ticket = ticket;
-                record.queued = wait.map_or(Some(inferred), |wait| wait.queued);
-            }
-            let lock = self.lock(slot);
-            lock.open += 1;
-            lock.owner_bytes += record.owner_bytes();
-            self.open.insert((slot, id), record);
-        }
-        self.make_room(slot);
-    }
-
-    /// Adds the time of a downgrade, or of the end of a lock delay, to a grant that has a record.
-    fn annotate(&mut self, event: &LockEvent, token: u64) {
-        self.stamp = self.stamp.next(event.at_ms);
-        let now = Some(self.stamp);
-        let Some(slot) = self.find(&event.resource) else {
-            return;
-        };
-        if let LockChange::DelayEnded(_) = event.change {
-            // No grant is made during the delay, so the expired grant is the newest one.
-            let mut ended = self.lock(slot).ended.iter_mut();
-            let newest = ended.rfind(|record| record.token.is_some());
-            if let Some(record) = newest.filter(|record| record.token == NonZeroU64::new(token)) {
-                record.delay_ended = now;
-            }
-        } else if let Some(record) = self.open.get_mut(&(slot, Open::Grant(token))) {
-            record.downgraded = now;
-        }
+    /// Returns the slots of all locks, in an order that is the same on every node.
+    fn ordered_slots(&self) -> Vec<u32> {
+        let tenants = self.tenants.iter();
+        tenants
+            .flat_map(|tenant| tenant.groups.slots(&self.members))
+            .collect()
     }
 
     pub(super) fn find(&self, resource: &Resource) -> Option<u32> {
@@ -179,11 +108,26 @@ impl Store {
         lock.expect("the index and the groups refer only to occupied slots")
     }
 
+    /// Stores an open record, which counts the lock's refusals from now on.
+    fn put(&mut self, slot: u32, id: Open, mut record: Record) {
+        let lock = self.lock(slot);
+        lock.open += 1;
+        lock.text_bytes += record.text_bytes();
+        record.refused = lock.refusals.wrapping_sub(record.refused);
+        if let Some(replaced) = self.open.insert((slot, id), record) {
+            let lock = self.lock(slot);
+            lock.open -= 1;
+            lock.text_bytes -= replaced.text_bytes();
+        }
+    }
+
+    /// Removes an open record, and returns it with its number of refusals.
     fn take(&mut self, slot: u32, id: Open) -> Option<Record> {
-        let record = self.open.remove(&(slot, id))?;
+        let mut record = self.open.remove(&(slot, id))?;
         let lock = self.lock(slot);
         lock.open -= 1;
-        lock.owner_bytes -= record.owner_bytes();
+        lock.text_bytes -= record.text_bytes();
+        record.refused = lock.refusals.wrapping_sub(record.refused);
         Some(record)
     }
 
@@ -199,10 +143,12 @@ impl Store {
             key: resource.key.clone(),
             hash,
             tenant,
-            complete_ms: self.tenants[tenant].gaps.key_complete_ms(key),
+            complete: self.tenants[tenant].gaps.key_complete(key),
             ended: VecDeque::new(),
             open: 0,
-            owner_bytes: 0,
+            text_bytes: 0,
+            refusals: 0,
+            successes: 0,
         });
         let slot = if let Some(slot) = self.free_slots.pop() {
             self.locks[slot as usize] = lock;
@@ -223,27 +169,10 @@ impl Store {
         }
         self.identities.insert(identity.clone(), self.tenants.len());
         self.tenants.push(Tenant {
+            identity: identity.clone(),
             groups: Groups::new(),
             gaps: Gaps::default(),
         });
         self.tenants.len() - 1
     }
-}
-
-/// Reconstructs a wait or a grant from the event that ends it. Its start was evicted, or happened
-/// before this history began.
-fn inferred(event: &LockEvent, id: Open) -> Record {
-    let mut record = Record::of(event);
-    match id {
-        Open::Wait(ticket) => {
-            record.ticket = ticket;
-            record.queued = Some(Stamp::inferred(event.asked.since_ms));
-        }
-        Open::Grant(token) => {
-            let granted_ms = event.held_ms.map(|ms| event.at_ms.saturating_sub(ms));
-            record.token = NonZeroU64::new(token);
-            record.granted = granted_ms.map(Stamp::inferred);
-        }
-    }
-    record
 }

@@ -1,19 +1,22 @@
 mod limits;
+mod runs;
 
 use evermind_lock::claim::LockMode;
 use evermind_lock::command::Description;
 use evermind_lock::lock_event::LockChange::{
     DelayEnded, Downgraded, Expired, Extended, Granted, Queued, Released, WaitEnded,
 };
-use evermind_lock::lock_event::{AcquireParams, LockChange, WaitEnd};
+use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent, WaitEnd};
 use evermind_lock::names::{IdentityId, Key, Owner, Resource};
 
 use super::*;
 
+const DAY_MS: u64 = 86_400_000;
+
 /// A node that applies one log entry each millisecond.
 struct Node {
     history: SharedHistory,
-    last: LastEntry,
+    last: LogPoint,
     owner: Option<Owner>,
 }
 
@@ -39,7 +42,7 @@ fn query(identity: &str, name: &str) -> Query {
         identity: IdentityId::new(identity).unwrap(),
         key: prefix.is_none().then(|| Key::new(name).unwrap()),
         prefix: prefix.unwrap_or_default().to_owned(),
-        since_ms: 0,
+        filter: Filter::default(),
         limit: 1_000,
         after: None,
     }
@@ -48,25 +51,25 @@ fn query(identity: &str, name: &str) -> Query {
 impl Node {
     fn new() -> Self {
         Self {
-            history: SharedHistory::new(LastEntry::default()),
-            last: LastEntry::default(),
+            history: SharedHistory::default(),
+            last: LogPoint::default(),
             owner: None,
         }
     }
 
     fn apply(&mut self, events: impl IntoIterator<Item = LockEvent>) {
         self.last.log_index += 1;
-        self.last.cluster_ms += 1;
+        self.last.at.cluster_ms += 1;
         let stamped = |mut event: LockEvent| {
-            event.at_ms = self.last.cluster_ms;
+            event.at_ms = self.last.at.cluster_ms;
             event.details = self.owner.clone().map(|owner| {
                 let (owner, metadata) = (Some(owner), None);
                 Box::new((Description { owner, metadata }, LockMode::Exclusive))
             });
-            (self.last.log_index, event)
+            Note::event(self.last, &event)
         };
-        let events: Vec<_> = events.into_iter().map(stamped).collect();
-        self.history.record(&events, self.last);
+        let notes: Vec<_> = events.into_iter().filter_map(stamped).collect();
+        self.history.apply(&notes);
     }
 
     /// Applies one entry for each change of a lock of the tenant `a`.
@@ -78,7 +81,7 @@ impl Node {
 
     /// Grants and releases a lock in one entry. The fencing token equals the time.
     fn cycle(&mut self, identity: &str, key: &str) {
-        let token = self.last.cluster_ms + 1;
+        let token = self.last.at.cluster_ms + 1;
         let granted = event(identity, key, Granted(token, None));
         let released = LockEvent {
             change: Released(token),
@@ -109,7 +112,9 @@ fn lines(page: &Page) -> Vec<String> {
             (entry.fencing_token).map(|token| format!("token {token}")),
             entry.granted_ms.map(|ms| format!("granted@{ms}")),
             entry.downgraded_ms.map(|ms| format!("downgraded@{ms}")),
-            entry.ended.map(|(end, ms)| format!("{end:?}@{ms}")),
+            entry
+                .ended
+                .map(|(end, at)| format!("{end:?}@{}", at.cluster_ms)),
             entry.delay_ended_ms.map(|ms| format!("open@{ms}")),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
@@ -138,18 +143,23 @@ fn a_record_has_the_wait_and_the_grant_of_one_request() {
     assert_eq!(lines(&node.read(query("a", "k*"))), expected);
     assert_eq!(lines(&node.read(query("a", "k"))), expected[1..]);
     let recent = Query {
-        since_ms: 6,
+        filter: Filter {
+            since_ms: 6,
+            ..Filter::default()
+        },
         ..query("a", "k")
     };
     assert_eq!(lines(&node.read(recent)), expected[1..5]);
 }
 
 #[test]
-fn starts_from_before_a_snapshot_are_inferred() {
+fn a_gap_keeps_ended_records_and_later_ends_infer_their_starts() {
     let mut node = Node::new();
     node.cycle("a", "k");
-    node.last.cluster_ms = 100;
-    node.history.restart(node.last);
+    node.change("k", &[Granted(2, None)]);
+    node.last.at.cluster_ms = 100;
+    node.last.log_index += 1;
+    node.history.apply(&[Note::gap(node.last)]);
     let changes = [
         (Released(7), Some(60), 0),
         (Released(8), None, 0),
@@ -167,9 +177,10 @@ fn starts_from_before_a_snapshot_are_inferred() {
         "k ticket 5@50 NotGranted(LimitLowered)@101",
         "k token 8 Released@101",
         "k token 7 granted@41 Released@101",
+        "k token 1 granted@1 Released@1",
     ];
     assert_eq!(lines(&page), expected);
-    assert_eq!(page.complete_since_ms, 101);
+    assert_eq!(page.complete_since.cluster_ms, 101);
 }
 
 #[test]
@@ -188,7 +199,7 @@ fn all_pages_show_one_moment_on_any_node() {
     let reading = nodes[0].history.begin(one(None));
     for node in &mut nodes {
         // These events have the same time as the last event before the reading.
-        node.last.cluster_ms -= 1;
+        node.last.at.cluster_ms -= 1;
         let changes = [Released(2), Granted(3, Some(1)), Queued(3)];
         node.apply(changes.map(|change| event("a", "k", change)));
     }
@@ -206,10 +217,10 @@ fn all_pages_show_one_moment_on_any_node() {
 fn wall_times_survive_the_time_that_a_failover_loses() {
     let mut node = Node::new();
     for (cluster_ms, wall_ms) in [(10, 1_000_010), (20, 1_000_025), (30, 9_000_030)] {
-        (node.last.cluster_ms, node.last.wall_ms) = (cluster_ms - 1, wall_ms);
-        node.apply([]);
+        (node.last.at.cluster_ms, node.last.at.wall_ms) = (cluster_ms - 1, wall_ms);
+        node.cycle("a", "k");
     }
-    let times = node.read(query("a", "k")).wall_times;
-    let wall = [10, 20, 30].map(|ms| times.wall_ms(ms));
-    assert_eq!(wall, [1_000_010, 1_000_020, 9_000_030]);
+    let entries = node.read(query("a", "k")).entries;
+    let dates: Vec<_> = entries.iter().map(|entry| entry.started_wall_ms).collect();
+    assert_eq!(dates, [9_000_030, 1_000_025, 1_000_010]);
 }

@@ -39,6 +39,7 @@ impl From<NodeError> for Problem {
             NodeError::NoLeader { retry_after } => {
                 Problem::new(Code::NoLeader, detail).retry_after(retry_after)
             }
+            NodeError::HistoryNotReady => Problem::new(Code::NoLeader, detail),
             NodeError::Unknown => Problem::new(Code::OutcomeUnknown, detail),
             NodeError::TooManyOperations | NodeError::TooManyListings => {
                 Problem::new(Code::RateLimited, detail)

@@ -67,9 +67,19 @@ parameters! {
     ForceUpgrade = query("force", text(
         "Proceed although a member is down. It can then return only with the new release.")
         .schema_type(Type::Boolean));
-    Period = query("since", count("Omit the records that ended before this cluster time, in ms.")),
+    HistoryFilter = query("since", count("Omit the records that ended before this cluster time, in ms.")),
         query("last", count(
-            "Omit the records that ended more than this many ms ago. Not allowed with `since`."));
+            "Omit the records that ended more than this many ms ago. Not allowed with `since`.")),
+        query("from", text("Omit the records that ended before this date or RFC 3339 time.")),
+        query("to", text("Omit the records that started after this date or RFC 3339 time.")),
+        query("contains", text(
+            "Only include records whose key or owner contains this text, ignoring ASCII case.")),
+        query("outcome", text("Only include the grants whose release reported this outcome.")
+            .enum_values(Some(["success", "failure"]))),
+        query("finished", text("Only include the grants that have `endedMs` or `releasedMs`.")
+            .schema_type(Type::Boolean)),
+        query("latest", text("Only include the first matching grant of each lock.")
+            .schema_type(Type::Boolean));
     AuditAfter = query("after", count(
         "Only return events with a higher id. By default, the newest events are returned."));
     Consistency = query("consistency", text(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use evermind_advice::history::Moment;
 use evermind_lock::command::KeyId;
 use evermind_lock::key_terms::Permission;
 use evermind_lock::names::IdentityId;
@@ -26,13 +27,12 @@ use crate::routes::read::check_terms;
 
 /// Read the recent grants and waits of a lock or a prefix
 ///
-/// Each node keeps the history of the whole cluster in memory, back to the node's start at most.
-/// `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
-/// lock, 16 MiB per tenant and 32 MiB in total. Metadata, extends, and acquires that were refused
-/// without a wait are not recorded.
+/// Every node stores the same history: up to 90 days, 1,000 ended records per lock, 16 MiB per
+/// tenant and 32 MiB in total. `completeSinceMs` reports how far back it reaches. Extends are not
+/// recorded, and acquires that were refused without a wait are only counted.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/history", operation_id = "getHistory", tag = "reads",
-    params(param::KeyFilter, param::Prefix, param::Period, param::Page),
+    params(param::KeyFilter, param::Prefix, param::HistoryFilter, param::Page),
     responses((status = 200, description = "A page of records",
         body = ref("#/components/schemas/History"))),
     extensions(("x-errors" = json!("InvalidRequest CursorGone"))),
@@ -54,7 +54,7 @@ pub(crate) async fn own<B: Backend>(
 /// Returns the same response as `/v1/history`, but requires the admin token.
 #[cfg_attr(test, utoipa::path(
     get, path = "/admin/history/{identity}", operation_id = "getHistoryAsOperator",
-    params(param::Identity, param::KeyFilter, param::Prefix, param::Period, param::Page),
+    params(param::Identity, param::KeyFilter, param::Prefix, param::HistoryFilter, param::Page),
     responses((status = 200, description = "A page of records",
         body = ref("#/components/schemas/History"))),
     extensions(("x-errors" = json!("InvalidRequest CursorGone"))),
@@ -75,15 +75,18 @@ async fn answer<B: Backend>(
     identity: &IdentityId,
     query: HistoryQuery,
 ) -> Result<Response<Body>, Problem> {
-    let history = &state.events.history;
     let cluster = &state.events.cluster_id;
     let payer = caller.map(|_| identity);
     let permit = state.list_responses.take(payer)?;
     // After a linearizable read, this node has also applied the entries of any other node's cursor.
     let check = |table: &LockTable| caller.map_or(Ok(()), |key| table.check_key(key));
     respond::read_table(state, Consistency::Linearizable, check).await??;
-    let now_ms = || state.backend.now_ms(Clock::Current);
-    let query = query.resolve(identity, cluster, now_ms())?;
+    let now = || Moment {
+        cluster_ms: state.backend.now_ms(Clock::Current),
+        wall_ms: state.backend.now_ms(Clock::Wall),
+    };
+    let query = query.resolve(identity, cluster, now().wall_ms)?;
+    let history = state.backend.history().await?;
     let begin = || history.begin(query);
     let mut reading = state.time_budget.begin(payer, begin).await;
     let page = loop {
@@ -92,7 +95,7 @@ async fn answer<B: Backend>(
             break page;
         }
     };
-    let encode = || json_bytes(&history_page(&page, cluster, now_ms()));
+    let encode = || json_bytes(&history_page(&page, cluster, now()));
     let bytes = state.time_budget.run(payer, encode).await;
     Ok(ok(Body::from(permit.hold(bytes))))
 }

@@ -1,6 +1,6 @@
 //! Lock statistics, advice and history.
 
-use evermind_advice::history::LastEntry;
+use evermind_advice::history::{LogPoint, Moment, Note};
 use evermind_api::{Access, Limits};
 use evermind_lock::lock_event::{AcquireParams, LockChange, LockEvent};
 use evermind_lock::names::{IdentityId, Key, Resource};
@@ -159,12 +159,15 @@ fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
         asked: AcquireParams::default(),
         outcome: None,
     };
-    let last = LastEntry {
-        log_index: at_ms,
+    let at = Moment {
         cluster_ms: at_ms,
         wall_ms: 86_400_000 + at_ms,
     };
-    fake.events.history.record(&[(at_ms, event)], last);
+    let point = LogPoint {
+        log_index: at_ms,
+        at,
+    };
+    fake.history.apply(Note::event(point, &event).as_slice());
 }
 
 #[tokio::test]
@@ -193,6 +196,7 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
     let expected = json!({
         "records": [holder], "clusterMs": 2_000, "eventCursor": "c1c1c1c1-2000",
         "completeSinceMs": 1, "completeSince": "1970-01-02T00:00:00.001Z",
+        "now": "2033-05-18T03:33:20Z",
     });
     assert_eq!(first, expected);
     let second = get(&format!("prefix=jobs/&cursor={cursor}")).await.json();
@@ -200,6 +204,24 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
     assert_eq!(second["cursor"], Value::Null);
     let recent = get("key=jobs/a&since=31").await.json();
     assert_eq!(recent["records"], json!([holder]));
+
+    for (query, tokens) in [
+        ("contains=S/A", json!([2, 1])),
+        ("contains=secret", json!([])),
+        ("latest=true", json!([2])),
+        ("latest=true&finished=true", json!([1])),
+        ("from=1970-01-02T00:00:00.031Z", json!([2])),
+        ("to=1970-01-02T00:00:00.019Z", json!([1])),
+        ("last=60000", json!([2])),
+        ("outcome=success", json!([])),
+    ] {
+        let page = get(&format!("prefix=jobs/&{query}")).await.json();
+        let records = page["records"].as_array().unwrap().iter();
+        let found: Value = records
+            .map(|record| record["fencingToken"].clone())
+            .collect();
+        assert_eq!(found, tokens, "{query}");
+    }
 
     let foreign = format!("key=jobs/a&cursor=0{}", &cursor[1..]);
     for (query, status) in [
@@ -209,6 +231,9 @@ async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
         ("key=jobs/a&prefix=secret", 400),
         ("key=jobs/a&since=1&last=1", 400),
         ("key=jobs/a&cursor=1", 400),
+        ("key=jobs/a&outcome=fine", 400),
+        ("key=jobs/a&from=today", 400),
+        ("key=jobs/a&from=2027-01-02&to=2027-01-01", 400),
         (&foreign, 410),
     ] {
         assert_eq!(get(query).await.status, status, "{query}");

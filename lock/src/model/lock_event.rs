@@ -1,5 +1,7 @@
 //! Lock events, for watchers and statistics.
 
+use serde::{Deserialize, Serialize};
+
 use crate::claim::LockMode;
 use crate::description::Description;
 pub use crate::job_outcome::JobOutcome;
@@ -111,7 +113,7 @@ pub enum LockUse {
 }
 
 /// The reason why an acquire finished without a grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitEnd {
     /// The request was refused for this reason.
     Refused(HeldReason),

@@ -248,6 +248,7 @@ impl Node {
             tracing::warn!(%error, "consensus did not shut down cleanly");
         }
         inner.resources.close().await;
+        inner.state.history.close().await;
     }
 
     async fn detach_waiting(&self) {

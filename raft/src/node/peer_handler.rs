@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
@@ -46,7 +47,21 @@ pub(crate) struct Handler {
     pub(crate) own: Arc<LocalMember>,
 }
 
+/// Maximum wait for this node's history to reach the entry that a peer asks for.
+const HISTORY_WITHIN: Duration = Duration::from_secs(1);
+
 impl Handler {
+    /// Returns the coverage of this node's history, once it has reached `log_index`.
+    async fn history_at(&self, log_index: u64) -> Result<Coverage, HandlerError> {
+        let reached = timeout(HISTORY_WITHIN, async {
+            let mut applied = self.state.replica.applied.subscribe();
+            let _ = applied.wait_for(|applied| *applied >= log_index).await;
+            self.state.history.caught_up().await
+        });
+        let (_, coverage) = reached.await.map_err(|_| unable("the history is behind"))?;
+        Ok(coverage)
+    }
+
     fn not_leader(&self) -> NotLeader {
         let hint = self.state.leadership.leader();
         let leader = hint.other_leader(self.state.replica.id);
@@ -255,6 +270,22 @@ impl PeerHandler for Handler {
 
     fn leader_preference(&self, from: NodeId, preference: u8) {
         self.state.directory.prefer(from, preference);
+    }
+
+    fn compare_history(
+        &self,
+        log_index: u64,
+        theirs: Coverage,
+    ) -> BoxFuture<'_, Result<Coverage, HandlerError>> {
+        self.state.history.hear(theirs);
+        Box::pin(self.history_at(log_index))
+    }
+
+    fn history_image(&self, log_index: u64) -> BoxFuture<'_, Result<Vec<u8>, HandlerError>> {
+        Box::pin(async move {
+            self.history_at(log_index).await?;
+            Ok(self.state.history.image().await)
+        })
     }
 
     fn enrol(&self, from: &Contact, request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {

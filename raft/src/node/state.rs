@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evermind_advice::SharedStatistics;
-use evermind_advice::history::{LastEntry, SharedHistory};
+use evermind_advice::history::{LogPoint, Moment};
 use evermind_lock::command::NodeId;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::{Event, Outcome};
@@ -11,6 +11,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::state_machine::{Applied, Observer, Progress, StateMachineHandle};
 use tokio::sync::watch;
 
+use super::lock_history::LockHistory;
 use super::shared::{
     Counters, DeadlineWaker, LeaderHint, Leadership, PeerDirectory, Replica, Shutdown,
     applied_index,
@@ -29,7 +30,7 @@ pub(crate) struct NodeState {
     pub(crate) writer: Arc<Writer>,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) lock_events: Arc<LockEventLog>,
-    pub(crate) history: Arc<SharedHistory>,
+    pub(crate) history: Arc<LockHistory>,
     pub(crate) counters: Counters,
 }
 
@@ -40,6 +41,7 @@ impl NodeState {
         clocks: Arc<dyn Clocks>,
         table: StateMachineHandle,
         addresses: AddressBook,
+        history: LockHistory,
     ) -> (Arc<Self>, ProposerQueue) {
         let progress = table.progress();
         let clock = Arc::new(ClusterClock::new(clocks, progress.now_ms));
@@ -69,18 +71,20 @@ impl NodeState {
             writer,
             commit_notices: Arc::default(),
             lock_events: Arc::new(LockEventLog::new(applied_index(&progress))),
-            history: Arc::new(SharedHistory::new(last_entry(&progress))),
+            history: Arc::new(history),
             counters: Counters::default(),
         };
         (Arc::new(state), queue)
     }
 }
 
-fn last_entry(progress: &Progress) -> LastEntry {
-    LastEntry {
+pub(super) fn log_point(progress: &Progress) -> LogPoint {
+    LogPoint {
         log_index: applied_index(progress),
-        cluster_ms: progress.now_ms,
-        wall_ms: progress.wall_ms,
+        at: Moment {
+            cluster_ms: progress.now_ms,
+            wall_ms: progress.wall_ms,
+        },
     }
 }
 
@@ -102,6 +106,18 @@ fn concerns(entry: &Applied, follower: NodeId) -> bool {
 impl Observer for NodeState {
     fn inspect(&self, table: &LockTable, entry: &Applied, events: &[Event]) {
         self.writer.capture_details(table, entry, events);
+    }
+
+    fn record(&self, table: &LockTable, log_index: u64, events: &[(u64, LockEvent)]) {
+        let at = Moment {
+            cluster_ms: table.now_ms(),
+            wall_ms: table.wall_ms(),
+        };
+        self.history.record(LogPoint { log_index, at }, events);
+    }
+
+    fn persist(&self) {
+        self.history.persist();
     }
 
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
@@ -127,7 +143,6 @@ impl Observer for NodeState {
             self.counters.count(events);
         }
         self.replica.statistics.count(events);
-        self.history.record(events, last_entry(&progress));
         self.lock_events.append(events, applied_index(&progress));
     }
 
@@ -135,7 +150,7 @@ impl Observer for NodeState {
         self.lock_events.restart(applied_index(&progress));
         self.replica.statistics.restart(progress.now_ms);
         if !evermind_lock::mutant!(HistoryGapHidden) {
-            self.history.restart(last_entry(&progress));
+            self.history.skip_to(log_point(&progress));
         }
         self.replica.progressed(&progress);
         self.replica.members.send_replace(progress.member_changes);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use evermind_lock::table::ApplyBudget;
 use evermind_storage::blocking::{BlockingExecutor, Signal, ThreadExecutor};
 use evermind_storage::disk::RealDisk;
+use evermind_storage::history_file::HistoryFile;
 use evermind_storage::state_machine::{LogExtent, NoopObserver, StateMachine, StateMachineOptions};
 use evermind_storage::testing::MemoryTables;
 use parking_lot::Mutex;
@@ -16,7 +17,8 @@ use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::data_dir::DiskHistory;
 
-use super::state::NodeState;
+use super::lock_history::LockHistory;
+use super::state::{NodeState, log_point};
 use super::time::clock::SystemClocks;
 use super::writes::writer::{ProposerQueue, Writer};
 use crate::peer::{AddressBook, Identity};
@@ -26,7 +28,9 @@ pub(super) fn writer() -> (Arc<Writer>, ProposerQueue) {
     let dir = tempfile::tempdir().expect("a directory");
     let table = state_machine(dir.path()).handle();
     let addresses = AddressBook::default();
-    let (state, queue) = NodeState::new(1, 1, Arc::new(SystemClocks), table, addresses);
+    let file = HistoryFile::new(Arc::new(RealDisk), dir.path(), [7; 16]);
+    let history = LockHistory::new(file, Arc::new(ThreadExecutor), log_point(&table.progress()));
+    let (state, queue) = NodeState::new(1, 1, Arc::new(SystemClocks), table, addresses, history);
     (Arc::clone(&state.writer), queue)
 }
 

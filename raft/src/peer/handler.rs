@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
@@ -103,6 +104,21 @@ pub trait PeerHandler: Send + Sync + 'static {
 
     /// Called when `from` reports its leader priority, from 0 to 100.
     fn leader_preference(&self, _from: NodeId, _preference: u8) {}
+
+    /// Takes the coverage of a peer's history of locks, and returns this node's. Fails unless this
+    /// node's history reaches `log_index` soon.
+    fn compare_history(
+        &self,
+        _log_index: u64,
+        _theirs: Coverage,
+    ) -> BoxFuture<'_, Result<Coverage, HandlerError>> {
+        Box::pin(std::future::ready(Err(HandlerError("no history".into()))))
+    }
+
+    /// Encodes this node's history of locks. Fails like [`PeerHandler::compare_history`].
+    fn history_image(&self, _log_index: u64) -> BoxFuture<'_, Result<Vec<u8>, HandlerError>> {
+        Box::pin(std::future::ready(Err(HandlerError("no history".into()))))
+    }
 
     /// Handles a bootstrap or join request.
     fn enrol(&self, _from: &Contact, _request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {

@@ -3,6 +3,7 @@
 mod append;
 mod clones;
 mod connection;
+mod history;
 mod server;
 mod snapshot;
 pub(super) mod unauthenticated;

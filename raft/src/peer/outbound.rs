@@ -7,6 +7,7 @@ mod control;
 mod dial;
 mod error;
 mod forward;
+mod history;
 mod in_flight;
 pub(super) mod openraft_network;
 mod reconnect;

@@ -1,13 +1,15 @@
 //! Counts the memory of the history, and keeps it within its limits.
 
-use super::{Open, Store};
-use crate::history::groups::tier;
+use super::Store;
 
 /// Maximum memory of the records of all tenants, in bytes. The index of locks does not shrink,
 /// and can add up to half as much. Each tenant adds up to 4 KiB.
 pub const BYTES_MAX: usize = 32 << 20;
 /// Maximum memory of the records of one tenant, in bytes.
 pub const BYTES_PER_IDENTITY_MAX: usize = 16 << 20;
+/// The number of whole days of cluster time for which an ended record is kept.
+pub const AGE_DAYS_MAX: u64 = 90;
+const DAY_MS: u64 = 86_400_000;
 
 impl Store {
     /// Counts the change to the lock in `slot`, and then evicts records until the limits are met.
@@ -26,33 +28,55 @@ impl Store {
 
     fn evict(&mut self, tenant: usize) {
         let slot = self.tenants[tenant].groups.victim();
-        if !self.lock(slot).ended.is_empty() {
+        if self.lock(slot).ended.is_empty() {
+            self.evict_open(slot);
+        } else {
             self.lock(slot).halve();
-        } else if let Some((&(_, id), _)) = self.open.range(Open::all_of(slot)).next()
-            && let Some(record) = self.take(slot, id)
-        {
-            self.lock(slot).note_evicted(&record);
         }
         self.recount(slot);
     }
 
+    /// Evicts the first open record of a lock. Returns `false` if there is none.
+    pub(super) fn evict_open(&mut self, slot: u32) -> bool {
+        let first = self.open_of(slot).next().map(|(id, _)| id);
+        let Some(record) = first.and_then(|id| self.take(slot, id)) else {
+            return false;
+        };
+        self.lock(slot).note_evicted(&record);
+        true
+    }
+
+    /// Evicts the records that are too old, if the cluster time `now_ms` is on a new day.
+    pub(super) fn sweep(&mut self, now_ms: u64) {
+        let day = now_ms / DAY_MS;
+        if day <= self.head.swept_day.max(AGE_DAYS_MAX) {
+            return;
+        }
+        self.head.swept_day = day;
+        for slot in self.ordered_slots() {
+            if self.lock(slot).evict_before((day - AGE_DAYS_MAX) * DAY_MS) {
+                self.recount(slot);
+            }
+        }
+    }
+
     /// Updates the memory and the group of a changed lock, and removes the lock if it has no
     /// records. Returns the index of its tenant.
-    fn recount(&mut self, slot: u32) -> usize {
+    pub(super) fn recount(&mut self, slot: u32) -> usize {
         let lock = self.lock(slot);
         let index = lock.tenant;
         let bytes = lock.bytes();
-        let open = lock.open;
-        let ended = lock.ended.len();
+        let tier = lock.tier();
+        let has_records = lock.open + lock.ended.len() > 0;
         let tenant = &mut self.tenants[index];
         let before = tenant.groups.bytes();
         tenant.groups.remove(&mut self.members, slot);
-        if open + ended > 0 {
-            tenant
-                .groups
-                .add(&mut self.members, slot, tier(open, ended), bytes);
+        if has_records {
+            tenant.groups.add(&mut self.members, slot, tier, bytes);
         } else if let Some(lock) = self.locks[slot as usize].take() {
-            tenant.gaps.add(lock.key.as_str(), lock.complete_ms);
+            if lock.complete.cluster_ms > 0 {
+                tenant.gaps.add(lock.key.as_str(), lock.complete);
+            }
             self.slots.remove(&lock.hash);
             self.free_slots.push(slot);
         }

@@ -1,8 +1,8 @@
 //! The query, the cursor and the response of a history read.
 
-use evermind_advice::history::{End, Entry, Page, Position, Query};
+use evermind_advice::history::{End, Entry, Filter, Moment, Page, Position, Query};
 use evermind_lock::names::{IdentityId, Key};
-use evermind_protocol::{Code, EndReason, HistoryPage, HistoryRecord};
+use evermind_protocol::{Code, EndReason, HistoryPage, HistoryRecord, JobOutcome};
 use evermind_raft::node::EventPosition;
 use serde::Deserialize;
 
@@ -20,6 +20,14 @@ pub(crate) struct HistoryQuery {
     prefix: Option<String>,
     since: Option<u64>,
     last: Option<u64>,
+    from: Option<String>,
+    to: Option<String>,
+    contains: Option<String>,
+    outcome: Option<String>,
+    #[serde(default)]
+    finished: bool,
+    #[serde(default)]
+    latest: bool,
     cursor: Option<String>,
     #[serde(default = "default_limit", deserialize_with = "limit")]
     limit: usize,
@@ -31,12 +39,12 @@ impl HistoryQuery {
         key.or(self.prefix.as_deref()).unwrap_or_default()
     }
 
-    /// Validates the query. `now_ms` is the current cluster time.
+    /// Validates the query. `wall_ms` is the current date, in ms since 1970.
     pub(super) fn resolve(
         self,
         identity: &IdentityId,
         cluster: &[u8; 16],
-        now_ms: u64,
+        wall_ms: u64,
     ) -> Result<Query, Problem> {
         if self.key.is_some() && self.prefix.is_some() {
             return Err(Problem::invalid("`key` cannot be combined with `prefix`"));
@@ -44,17 +52,46 @@ impl HistoryQuery {
         if self.since.is_some() && self.last.is_some() {
             return Err(Problem::invalid("`since` cannot be combined with `last`"));
         }
-        let since_ms = self.last.map(|ms| now_ms.saturating_sub(ms));
+        let from_ms = parse_date("from", self.from.as_deref())?;
+        let to_wall_ms = parse_date("to", self.to.as_deref())?;
+        if to_wall_ms.is_some() && to_wall_ms < from_ms {
+            return Err(Problem::invalid("`to` must not be earlier than `from`"));
+        }
+        let last_ms = self.last.map(|ms| wall_ms.saturating_sub(ms));
+        let filter = Filter {
+            contains: self.contains.map(|text| text.to_ascii_lowercase()),
+            since_ms: self.since.unwrap_or(0),
+            from_wall_ms: from_ms.max(last_ms).unwrap_or(0),
+            to_wall_ms,
+            is_success: match self.outcome.as_deref() {
+                None => None,
+                Some("success") => Some(true),
+                Some("failure") => Some(false),
+                Some(_) => return Err(Problem::invalid("`outcome` must be success or failure")),
+            },
+            is_finished_only: self.finished,
+            is_latest_only: self.latest,
+        };
         let after = self.cursor.map(|text| parse_cursor(&text, cluster));
         Ok(Query {
             identity: identity.clone(),
             key: self.key,
             prefix: self.prefix.unwrap_or_default(),
-            since_ms: since_ms.or(self.since).unwrap_or(0),
+            filter,
             limit: self.limit,
             after: after.transpose()?,
         })
     }
+}
+
+fn parse_date(name: &str, text: Option<&str>) -> Result<Option<u64>, Problem> {
+    let invalid = || Problem::invalid(format!("`{name}` must be {}", dates::DATE_FORMS));
+    text.map(|text| dates::parse(text).ok_or_else(invalid))
+        .transpose()
+}
+
+fn date(wall_ms: u64) -> String {
+    dates::format(wall_ms).unwrap_or_default()
 }
 
 /// Parses `EVENT_CURSOR.STAMP.RANK`.
@@ -81,21 +118,15 @@ fn parse_cursor(text: &str, cluster: &[u8; 16]) -> Result<Position, Problem> {
     }
 }
 
-pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now_ms: u64) -> HistoryPage {
-    let date = |ms| dates::format(page.wall_times.wall_ms(ms)).unwrap_or_default();
-    let dated = |entry| {
-        let mut record = record(entry);
-        record.started_at = date(record.started_ms());
-        record
-    };
-    let records: Vec<HistoryRecord> = page.entries.iter().map(dated).collect();
+pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now: Moment) -> HistoryPage {
     let events = EventCursor::new(cluster, EventPosition::after_entry(page.log_index)).text();
     HistoryPage {
-        records,
+        records: page.entries.iter().map(record).collect(),
         // The history receives an entry just before the node's clock does.
-        cluster_ms: now_ms.max(page.wall_times.last_ms()),
-        complete_since_ms: page.complete_since_ms,
-        complete_since: date(page.complete_since_ms),
+        cluster_ms: now.cluster_ms.max(page.last_ms),
+        now: Some(date(now.wall_ms)),
+        complete_since_ms: page.complete_since.cluster_ms,
+        complete_since: date(page.complete_since.wall_ms),
         cursor: page
             .next
             .map(|next| format!("{events}.{}.{}", next.stamp, next.rank)),
@@ -105,18 +136,23 @@ pub(super) fn history_page(page: &Page, cluster: &[u8; 16], now_ms: u64) -> Hist
 
 fn record(entry: &Entry) -> HistoryRecord {
     let (ticket, queued_ms) = entry.queued.unzip();
-    let (end, ended_ms) = entry.ended.unzip();
+    let (end, ended) = entry.ended.unzip();
+    let metadata = entry.description.metadata.as_ref();
     HistoryRecord {
         key: entry.key.to_string(),
-        owner: entry.owner.as_ref().map(ToString::to_string),
+        owner: entry.description.owner.as_ref().map(ToString::to_string),
         fencing_token: entry.fencing_token,
         ticket,
         share: share_fields(entry.mode),
-        started_at: String::new(),
+        hold: entry.is_hold,
+        started_at: date(entry.started_wall_ms),
         queued_ms,
         granted_ms: entry.granted_ms,
         downgraded_ms: entry.downgraded_ms,
-        ended_ms,
+        released_ms: entry.released.map(|at| at.cluster_ms),
+        released_at: entry.released.map(|at| date(at.wall_ms)),
+        ended_ms: ended.map(|at| at.cluster_ms),
+        ended_at: ended.map(|at| date(at.wall_ms)),
         end: end.map(|end| match end {
             End::Released => EndReason::Released,
             End::Expired => EndReason::Expired,
@@ -124,5 +160,15 @@ fn record(entry: &Entry) -> HistoryRecord {
             End::NotGranted(why) => wait_end(why),
         }),
         delay_ended_ms: entry.delay_ended_ms,
+        outcome: entry.is_success.map(|is_success| {
+            if is_success {
+                JobOutcome::Success
+            } else {
+                JobOutcome::Failure
+            }
+        }),
+        outcome_message: entry.message.as_ref().map(ToString::to_string),
+        metadata: metadata.and_then(|text| serde_json::from_str(text.as_str()).ok()),
+        refused: (entry.refused > 0).then_some(entry.refused.into()),
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_advice::SharedStatistics;
-use evermind_advice::history::{LastEntry, SharedHistory};
+use evermind_advice::history::SharedHistory;
 use evermind_api::{Backend, Clock, Condition, Events, NodeStatus, PendingAcquire};
 use evermind_lock::command::{
     Acquire, Action, Command, KeyId, LicenceId, NodeId, OpId, Operation, Release, SessionStep,
@@ -77,6 +77,7 @@ pub(crate) struct State {
 pub(crate) struct Fake {
     pub(crate) state: watch::Sender<State>,
     pub(crate) events: Events,
+    pub(crate) history: Arc<SharedHistory>,
 }
 
 impl Fake {
@@ -97,11 +98,11 @@ impl Fake {
             cluster_id: [0xc1; 16],
             log: Arc::new(LockEventLog::new(9)),
             statistics: Arc::new(SharedStatistics::new(0)),
-            history: Arc::new(SharedHistory::new(LastEntry::default())),
         };
         Self {
             state: watch::Sender::new(state),
             events,
+            history: Arc::default(),
         }
     }
 
@@ -310,6 +311,10 @@ impl Backend for Fake {
         let table = self.read(consistency, LockTable::freeze).await?;
         let page = table.locks(identity, prefix, after, size);
         Ok((page, EventPosition::after_entry(9)))
+    }
+
+    async fn history(&self) -> Result<Arc<SharedHistory>, NodeError> {
+        Ok(Arc::clone(&self.history))
     }
 
     fn events(&self) -> Events {

@@ -1,17 +1,21 @@
 //! The current locks with their event position, for clients that then watch for changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::SharedHistory;
 use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_storage::data_dir::ClusterId;
+use tokio::time::timeout;
 
 use super::Node;
 use crate::api::NodeError;
 use crate::node::shared::applied_index;
 use crate::node::watch::{EventPosition, LockEventLog};
+
+const HISTORY_WITHIN: Duration = Duration::from_secs(4);
 
 impl Node {
     /// Returns the cluster id. A restore from backup changes it, which invalidates event positions.
@@ -30,9 +34,15 @@ impl Node {
         &self.inner.state.replica.statistics
     }
 
-    /// Returns the recent grants and waits of locks.
-    pub fn history(&self) -> &Arc<SharedHistory> {
-        &self.inner.state.history
+    /// Returns the recent grants and waits of locks, up to the last applied entry at least.
+    ///
+    /// # Errors
+    /// [`NodeError::HistoryNotReady`] if the node is still loading or copying them after 4 s.
+    pub async fn history(&self) -> Result<Arc<SharedHistory>, NodeError> {
+        let history = &self.inner.state.history;
+        let readable = timeout(HISTORY_WITHIN, history.readable()).await;
+        readable.map_err(|_| NodeError::HistoryNotReady)?;
+        Ok(Arc::clone(&history.records))
     }
 
     /// Returns a page of a tenant's locks whose keys start with `prefix` and sort after `after`,

@@ -12,6 +12,7 @@ use crate::node::leader::reachability::Reachability;
 use crate::node::leader::{elections, heartbeats, leader_watch, rewind};
 use crate::node::membership::seeds::Seeds;
 use crate::node::membership::{members, own_name};
+use crate::node::tasks::history_repair::HistoryRepair;
 use crate::node::tasks::{
     self, backoff, catch_up, checkpoints, compaction, disk_history, disk_stall, log_failure,
     snapshot_repair,
@@ -116,4 +117,13 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, b
     let table = state.replica.table.clone();
     let task = Arc::clone(&node.resources.checkpoints);
     background.spawn(checkpoints::run(applied(), table, task));
+    background.spawn(Arc::clone(&state.history).run());
+    let repair = HistoryRepair {
+        history: Arc::clone(&state.history),
+        replica: Arc::clone(&state.replica),
+        directory: Arc::clone(&state.directory),
+        peers: node.peers.clone(),
+        read_barrier: node.read_barrier.clone(),
+    };
+    background.spawn(repair.run());
 }

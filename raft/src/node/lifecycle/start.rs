@@ -9,6 +9,7 @@ use evermind_lock::table::LockTable;
 use evermind_storage::data_dir::{DataDir, DataDirError, DirLock, Enrolment};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::entry::LogIdRecord;
+use evermind_storage::history_file::HistoryFile;
 use evermind_storage::log::LogStore;
 use evermind_storage::preflight;
 use evermind_storage::state_machine::{
@@ -24,13 +25,14 @@ use crate::node::consensus::{self, Raft, initialize};
 use crate::node::handle::resources::{BackgroundTasks, Resources};
 use crate::node::handle::{Inner, Node};
 use crate::node::leader::leader_tasks::Bootstrap;
+use crate::node::lock_history::LockHistory;
 use crate::node::membership::admission::PeerAdmission;
 use crate::node::membership::members;
 use crate::node::membership::seeds::Seeds;
 use crate::node::peer_handler::Handler;
 use crate::node::reads::read_barrier::ReadBarrier;
 use crate::node::shared::StopReason;
-use crate::node::state::NodeState;
+use crate::node::state::{NodeState, log_point};
 use crate::node::tasks::checkpoints::SharedCheckpoints;
 use crate::node::writes::keep_alives::KeepAlives;
 use crate::node::writes::write_limits::WriteLimits;
@@ -193,7 +195,18 @@ fn node_state(
     addresses: AddressBook,
 ) -> (Arc<NodeState>, ProposerQueue) {
     let clocks = Arc::clone(&environment.clocks);
-    let (state, queue) = NodeState::new(dir.node(), dir.incarnation(), clocks, table, addresses);
+    let cluster = dir.enrolment().settled().expect("the node has enrolled");
+    let file = HistoryFile::new(Arc::clone(&environment.disk), dir.path(), cluster);
+    let executor = Arc::clone(&environment.executor);
+    let history = LockHistory::new(file, executor, log_point(&table.progress()));
+    let (state, queue) = NodeState::new(
+        dir.node(),
+        dir.incarnation(),
+        clocks,
+        table,
+        addresses,
+        history,
+    );
     state.replica.statistics.expect_failover(timing.failover);
     let planned = dir.plan().into_iter().flat_map(|plan| &plan.members);
     state

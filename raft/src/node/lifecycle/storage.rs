@@ -31,6 +31,18 @@ impl Observer for LateObserver {
         }
     }
 
+    fn record(&self, table: &LockTable, log_index: u64, events: &[(u64, LockEvent)]) {
+        if let Some(state) = self.0.get() {
+            state.record(table, log_index, events);
+        }
+    }
+
+    fn persist(&self) {
+        if let Some(state) = self.0.get() {
+            state.persist();
+        }
+    }
+
     fn applied(&self, batch: &[Applied], events: &[(u64, Event)], progress: Progress) {
         if let Some(state) = self.0.get() {
             state.applied(batch, events, progress);

@@ -99,6 +99,11 @@ impl PeerDirectory {
             .map(|contact| contact.history.incarnation)
     }
 
+    /// Returns the highest cluster version that a peer supported at its last handshake.
+    pub(crate) fn cluster_version(&self, node: NodeId) -> Option<u8> {
+        Some(self.contacts.lock().get(&node)?.info.cluster_version)
+    }
+
     /// Returns a peer that does not support `cluster_version`, and its highest version. Uses
     /// handshakes, which reveal a downgraded binary sooner than the replicated member list.
     pub(crate) fn older_than(&self, cluster_version: u8) -> Option<(NodeId, u8)> {

@@ -6,7 +6,8 @@
 //! version of openraft does not change the format.
 
 use bytes::{Buf, Bytes};
-use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_2};
+use evermind_advice::history::Coverage;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
@@ -120,6 +121,18 @@ pub(crate) enum Call {
     Synced(LogIdRecord),
     /// Reports the sender's priority for leadership, from 0 to 100.
     LeaderPreference(u8),
+    History(HistoryCall),
+}
+
+/// A request for the receiver's history of locks, which must have reached `log_index`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum HistoryCall {
+    /// Exchanges the coverages of both histories.
+    Compare { log_index: u64, coverage: Coverage },
+    /// Requests the first chunk of an image. The connection keeps the rest.
+    Begin { log_index: u64 },
+    /// Requests the next chunk.
+    Next,
 }
 
 impl Call {
@@ -127,6 +140,7 @@ impl Call {
     pub(crate) fn cluster_version(&self) -> u8 {
         match self {
             Call::LeaderPreference(_) => CLUSTER_VERSION_2,
+            Call::History(_) => CLUSTER_VERSION_3,
             _ => CLUSTER_VERSION_1,
         }
     }
@@ -188,6 +202,11 @@ pub(crate) enum Reply {
     Failed(String),
     HandOver(Result<(), Option<NodeId>>),
     Noted,
+    HistoryCoverage(Coverage),
+    HistoryChunk {
+        bytes: Vec<u8>,
+        is_last: bool,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]

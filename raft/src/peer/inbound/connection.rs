@@ -14,6 +14,7 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::history::HistoryUpload;
 use super::{append, snapshot};
 use crate::peer::auth::identity::Contact;
 use crate::peer::auth::origin::{check_command, check_vote};
@@ -180,6 +181,7 @@ fn read_call(from: NodeId, body: &[u8]) -> Result<CallFrame, MessageError> {
         | Call::ReadIndex
         | Call::HandOver(_)
         | Call::Synced(_)
+        | Call::History(_)
         | Call::LeaderPreference(_) => None,
     };
     if let Some(vote) = vote {
@@ -264,6 +266,7 @@ async fn control(
     mut calls: mpsc::Receiver<CallFrame>,
     replies: FrameWriter,
 ) {
+    let upload = &HistoryUpload::default();
     let mut open = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -276,7 +279,7 @@ async fn control(
             call = calls.recv(), if open.len() < CALLS_IN_FLIGHT_MAX => {
                 let Some(CallFrame { id, call }) = call else { return };
                 open.push(async move {
-                    let reply = handle_call(from, handler, call).await;
+                    let reply = handle_call(from, handler, upload, call).await;
                     ReplyFrame { id, reply }
                 });
             }
@@ -284,7 +287,12 @@ async fn control(
     }
 }
 
-async fn handle_call(from: NodeId, handler: &dyn PeerHandler, call: Call) -> Reply {
+async fn handle_call(
+    from: NodeId,
+    handler: &dyn PeerHandler,
+    upload: &HistoryUpload,
+    call: Call,
+) -> Reply {
     let reply = match call {
         Call::Append(body) => match read_append(&body) {
             Ok((_, request)) => match check_vote(from, &request.vote) {
@@ -309,6 +317,7 @@ async fn handle_call(from: NodeId, handler: &dyn PeerHandler, call: Call) -> Rep
         Call::HandOver(to) => Ok(Reply::HandOver(
             handler.hand_over(to).await.map_err(|not| not.leader),
         )),
+        Call::History(call) => upload.handle(handler, call).await,
         Call::Synced(entry) => {
             handler.synced(from, entry);
             Ok(Reply::Noted)

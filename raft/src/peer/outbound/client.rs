@@ -195,6 +195,11 @@ impl PeerClient {
         &self.0.endpoint
     }
 
+    /// Works like [`Self::peer`], but never connects again to a node that was removed.
+    pub(super) fn known_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.0.peers.lock().get(&node).cloned()
+    }
+
     pub(in crate::peer) fn peer(&self, node: NodeId) -> Arc<Peer> {
         let mut peers = self.0.peers.lock();
         let peer = peers.entry(node).or_insert_with(|| {

@@ -1,0 +1,164 @@
+//! The input of the history. Notes are stored, so their layout never changes.
+
+use evermind_lock::claim::LockMode;
+use evermind_lock::command::Description;
+use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
+use evermind_lock::names::{Metadata, OutcomeMessage, Owner, Resource};
+use serde::{Deserialize, Serialize};
+
+use super::time::Moment;
+
+/// An applied log entry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPoint {
+    /// The entry's index in the Raft log.
+    pub log_index: u64,
+    /// The time of the lock table after the entry.
+    pub at: Moment,
+}
+
+/// One fact about a log entry.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Note {
+    pub(super) point: LogPoint,
+    pub(super) fact: Fact,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Fact {
+    Progress,
+    Gap,
+    Event(Event),
+}
+
+/// The part of a [`LockEvent`] that the history needs.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Event {
+    pub(super) resource: Resource,
+    pub(super) change: Change,
+    pub(super) description: Description,
+    pub(super) mode: LockMode,
+    pub(super) is_hold: bool,
+    /// The age of the wait or the grant that the event ends, in case its start has no record.
+    pub(super) age_ms: Option<u64>,
+    pub(super) is_success: Option<bool>,
+    pub(super) message: Option<OutcomeMessage>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Change {
+    Queued { ticket: u64 },
+    Granted { token: u64, ticket: Option<u64> },
+    Ended(Open, End),
+    ReleaseDeferred { token: u64 },
+    Downgraded { token: u64 },
+    DelayEnded { token: u64 },
+    Refused,
+}
+
+/// Identifies an open record within its lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Open {
+    /// The grant with this fencing token.
+    Grant(u64),
+    /// The wait with this ticket.
+    Wait(u64),
+}
+
+/// The way in which a grant, or a wait without a grant, ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum End {
+    /// The holder released the lock.
+    Released,
+    /// The holder's lease or session expired.
+    Expired,
+    /// The lock was force-released.
+    ForceReleased,
+    /// The request left the queue without getting the lock.
+    NotGranted(WaitEnd),
+}
+
+impl Note {
+    /// Notes that the entries up to `point` have no further events.
+    pub fn progress(point: LogPoint) -> Self {
+        Self {
+            point,
+            fact: Fact::Progress,
+        }
+    }
+
+    /// Notes that the remaining events of the entries up to `point` are unknown.
+    pub fn gap(point: LogPoint) -> Self {
+        Self {
+            point,
+            fact: Fact::Gap,
+        }
+    }
+
+    /// Notes an event of the entry at `point`. Returns `None` if the history ignores the event.
+    pub fn event(point: LogPoint, event: &LockEvent) -> Option<Self> {
+        let grant_ended = |token, end| Change::Ended(Open::Grant(token), end);
+        let change = match event.change {
+            LockChange::Queued(ticket) => Change::Queued { ticket },
+            LockChange::WaitEnded(ticket, why) => {
+                Change::Ended(Open::Wait(ticket), End::NotGranted(why))
+            }
+            LockChange::Granted(token, ticket) => Change::Granted { token, ticket },
+            LockChange::Released(token) => grant_ended(token, End::Released),
+            LockChange::Expired(token) => grant_ended(token, End::Expired),
+            LockChange::ForceReleased(token) => grant_ended(token, End::ForceReleased),
+            LockChange::ReleaseDeferred(token) => Change::ReleaseDeferred { token },
+            LockChange::Downgraded(token) => Change::Downgraded { token },
+            LockChange::DelayEnded(token) => Change::DelayEnded { token },
+            LockChange::Used(LockUse::RefusedAtOnce) => Change::Refused,
+            LockChange::Extended(_)
+            | LockChange::SessionEnded(_)
+            | LockChange::LimitChanged(_)
+            | LockChange::Used(_) => return None,
+        };
+        let age_ms = match event.change {
+            LockChange::WaitEnded(..) | LockChange::Granted(_, Some(_)) => {
+                Some(event.at_ms.saturating_sub(event.asked.since_ms))
+            }
+            _ => event.held_ms,
+        };
+        let mut description = event.description().cloned().unwrap_or_default();
+        if let LockChange::Queued(_) | LockChange::WaitEnded(..) = event.change {
+            description.metadata = None;
+        }
+        let outcome = event.outcome.as_ref();
+        let fact = Fact::Event(Event {
+            resource: event.resource.clone(),
+            change,
+            description,
+            mode: event.mode(),
+            is_hold: event.asked.is_hold,
+            age_ms,
+            is_success: outcome.map(|outcome| outcome.is_success),
+            message: outcome.and_then(|outcome| outcome.message.clone()),
+        });
+        Some(Self { point, fact })
+    }
+
+    /// Returns the approximate memory of the note, in bytes.
+    pub fn bytes(&self) -> usize {
+        let Fact::Event(event) = &self.fact else {
+            return size_of::<Self>();
+        };
+        let texts = texts(&event.description, event.message.as_ref());
+        size_of::<Self>() + event.resource.key.as_str().len() + texts.map(str::len).sum::<usize>()
+    }
+}
+
+/// Returns the owner label, the metadata and the message, as far as they are set.
+pub(super) fn texts<'a>(
+    description: &'a Description,
+    message: Option<&'a OutcomeMessage>,
+) -> impl Iterator<Item = &'a str> {
+    let texts = [
+        description.owner.as_ref().map(Owner::as_str),
+        description.metadata.as_ref().map(Metadata::as_str),
+        message.map(OutcomeMessage::as_str),
+    ];
+    texts.into_iter().flatten()
+}

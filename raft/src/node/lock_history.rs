@@ -1,0 +1,208 @@
+//! Keeps the history of locks, off the path of a commit (ADR 18).
+//!
+//! 1. Applying an entry only adds notes to a [`Queue`].
+//! 2. A background job passes them to the [`Recorder`], which updates the history and its file. It
+//!    runs when enough notes are queued, for a read, and before each checkpoint or snapshot.
+//! 3. If the history has missed entries, `tasks::history_repair` copies a better one from a peer.
+
+mod queue;
+mod recorder;
+
+use std::sync::Arc;
+
+use evermind_advice::history::{Coverage, LogPoint, SharedHistory};
+use evermind_lock::lock_event::LockEvent;
+use evermind_storage::blocking::{BlockingExecutor, offload};
+use evermind_storage::codec;
+use evermind_storage::history_file::HistoryFile;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use self::queue::Queue;
+use self::recorder::{Recorder, Saving};
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Status {
+    /// The last entry in the history; `None` until the file is loaded.
+    log_index: Option<u64>,
+    coverage: Coverage,
+    /// The coverage for which the peers had nothing better to offer.
+    confirmed: Option<Coverage>,
+}
+
+/// The history of one node, with its queue and its file.
+pub(crate) struct LockHistory {
+    pub(crate) records: Arc<SharedHistory>,
+    /// Notified when a peer may have a better history.
+    pub(crate) in_doubt: Notify,
+    queue: Mutex<Queue>,
+    /// Held during file operations, so never locked on the async runtime.
+    recorder: Mutex<Recorder>,
+    status: watch::Sender<Status>,
+    work: Notify,
+    executor: Arc<dyn BlockingExecutor>,
+}
+
+/// Keeps new notes in the queue, so that they can follow a peer's image.
+pub(crate) struct Pause<'a>(&'a LockHistory);
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.queue.lock().is_paused = false;
+        self.0.work.notify_one();
+    }
+}
+
+impl LockHistory {
+    /// Creates the history of a node that will apply the entries after `applied`.
+    pub(crate) fn new(
+        file: HistoryFile,
+        executor: Arc<dyn BlockingExecutor>,
+        applied: LogPoint,
+    ) -> Self {
+        let records = Arc::default();
+        let mut queue = Queue::default();
+        // This is no gap if the file turns out to have these entries.
+        queue.skip_to(applied);
+        Self {
+            recorder: Mutex::new(Recorder::new(Arc::clone(&records), file)),
+            records,
+            in_doubt: Notify::new(),
+            queue: Mutex::new(queue),
+            status: watch::Sender::default(),
+            work: Notify::new(),
+            executor,
+        }
+    }
+
+    /// Queues the events of the entry at `point`.
+    pub(crate) fn record(&self, point: LogPoint, events: &[(u64, LockEvent)]) {
+        if self.queue.lock().push(point, events) {
+            self.work.notify_one();
+        }
+    }
+
+    /// Continues after `point`, because a snapshot has replaced the entries up to it.
+    pub(crate) fn skip_to(&self, point: LogPoint) {
+        self.queue.lock().skip_to(point);
+        self.work.notify_one();
+    }
+
+    /// Loads the file, and then records the queued notes whenever they are needed.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            self.offload(|history| history.flush(Saving::Buffered))
+                .await;
+            self.work.notified().await;
+        }
+    }
+
+    /// Makes the queued notes durable, as far as the disk allows. Blocks.
+    pub(crate) fn persist(&self) {
+        self.flush(Saving::Durable);
+    }
+
+    /// Writes the file for the last time.
+    pub(crate) async fn close(self: &Arc<Self>) {
+        self.offload(|history| history.flush(Saving::Final)).await;
+    }
+
+    /// Waits until the history has the entries that the node has applied, and returns the index of
+    /// its last entry and its coverage.
+    pub(crate) async fn caught_up(&self) -> (u64, Coverage) {
+        let status = self.wait_for(|_| true).await;
+        (status.log_index.unwrap_or_default(), status.coverage)
+    }
+
+    /// Works like [`Self::caught_up`], but also waits while a peer may have a better history.
+    pub(crate) async fn readable(&self) {
+        self.wait_for(|status| {
+            status.coverage.is_whole() || status.confirmed == Some(status.coverage)
+        })
+        .await;
+    }
+
+    /// Allows reads of a history with this coverage, although it has missed entries.
+    pub(crate) fn confirm(&self, coverage: Coverage) {
+        self.status
+            .send_modify(|status| status.confirmed = Some(coverage));
+    }
+
+    /// Starts a repair if the coverage of a peer's history is better than this node's.
+    pub(crate) fn hear(&self, coverage: Coverage) {
+        if coverage < self.status.borrow().coverage {
+            self.in_doubt.notify_one();
+        }
+    }
+
+    /// Stops recording. Also returns the log index that an image must have reached.
+    pub(crate) fn pause(&self) -> (Pause<'_>, u64) {
+        let recorded = self.records.last().log_index;
+        let mut queue = self.queue.lock();
+        queue.is_paused = true;
+        (Pause(self), queue.log_index().max(recorded))
+    }
+
+    /// Encodes the history for a peer.
+    pub(crate) async fn image(self: &Arc<Self>) -> Vec<u8> {
+        self.offload(|history| {
+            // A writer that waits for this long read would block the readers of pages.
+            let _recorder = history.recorder.lock();
+            codec::encode(&*history.records)
+        })
+        .await
+    }
+
+    /// Replaces the history by a peer's image, and returns its coverage. Fails if the image is
+    /// malformed, older or no better.
+    pub(crate) async fn install(self: &Arc<Self>, image: Vec<u8>) -> Result<Coverage, String> {
+        self.offload(move |history| {
+            let mut recorder = history.recorder.lock();
+            recorder.install(&image)?;
+            history.publish();
+            Ok(history.records.coverage())
+        })
+        .await
+    }
+
+    async fn wait_for(&self, is_ready: impl Fn(&Status) -> bool) -> Status {
+        let wanted = Some(self.queue.lock().log_index());
+        let mut status = self.status.subscribe();
+        if status.borrow().log_index < wanted {
+            self.work.notify_one();
+        }
+        let ready = status.wait_for(|status| status.log_index >= wanted && is_ready(status));
+        *ready.await.expect("`self` owns the sender")
+    }
+
+    fn offload<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> impl Future<Output = T> {
+        let history = Arc::clone(self);
+        offload(&*self.executor, "history", move || job(&history))
+    }
+
+    fn flush(&self, saving: Saving) {
+        let mut recorder = self.recorder.lock();
+        let Some(notes) = self.queue.lock().take() else {
+            return;
+        };
+        if recorder.apply(&notes) {
+            self.in_doubt.notify_one();
+        }
+        self.publish();
+        recorder.save(&notes, saving);
+    }
+
+    fn publish(&self) {
+        self.status.send_modify(|status| {
+            status.log_index = Some(self.records.last().log_index);
+            status.coverage = self.records.coverage();
+        });
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;
