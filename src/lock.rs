@@ -226,10 +226,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let list = async |client: &Client| list::held(client, args).await;
             args.scope.run(list, to_failure)
         }
-        Command::History(args) => {
-            let list = async |client: &Client| history::list(client, args).await;
-            args.scope.run(list, to_failure)
-        }
+        Command::History(args) => history::run(args, to_failure),
         Command::Waiters(args) => {
             let list = async |client: &Client| admin::waiters(client, args).await;
             args.target.scope.run(list, to_failure)

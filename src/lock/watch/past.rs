@@ -28,6 +28,7 @@ pub(super) async fn read(
             key,
             prefix,
             last: Some(last),
+            outcome: None,
             limit: Some(1_000),
             cursor: cursor.as_deref(),
         };
@@ -57,7 +58,15 @@ fn replay(records: &[HistoryRecord], since_ms: u64) -> Vec<(SystemTime, LockEven
         for event in events(record) {
             if let Some(ms) = event.cluster_ms.filter(|ms| *ms >= since_ms) {
                 let later = Duration::from_millis(ms.saturating_sub(record.started_ms()));
-                all.push((started.checked_add(later).unwrap_or(started), event));
+                let ended = record
+                    .ended_at
+                    .as_ref()
+                    .filter(|_| record.ended_ms == Some(ms));
+                let ended = ended.and_then(|time| parse_rfc3339(time).ok());
+                all.push((
+                    ended.or(started.checked_add(later)).unwrap_or(started),
+                    event,
+                ));
             }
         }
     }
@@ -91,6 +100,10 @@ fn events(record: &HistoryRecord) -> [LockEvent; 5] {
         (_, Some(EndReason::Expired)) => ended.kind = EventType::Expired,
         (_, Some(EndReason::ForceReleased)) => ended.kind = EventType::ForceReleased,
         _ => {}
+    }
+    if record.released_ms.is_none() {
+        ended.outcome.clone_from(&record.outcome);
+        ended.outcome_message.clone_from(&record.outcome_message);
     }
     let held = record.granted_ms.zip(record.ended_ms);
     ended.held_ms = held.map(|(from_ms, to_ms)| to_ms.saturating_sub(from_ms));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_protocol::HistoryPage;
+use evermind_protocol::{HistoryPage, JobOutcome};
 
 use crate::client::{Client, encode};
 use crate::error::Error;
@@ -20,6 +20,8 @@ pub struct HistoryQuery<'a> {
     pub prefix: &'a str,
     /// Omits the records that ended longer ago than this.
     pub last: Option<Duration>,
+    /// Only the grants whose release reported this outcome. Release 0.2.0 refuses it.
+    pub outcome: Option<&'a JobOutcome>,
     /// The maximum number of records: 1 to 1000 (default 100).
     pub limit: Option<u32>,
     /// The [cursor](HistoryPage::cursor) of the previous page.
@@ -45,6 +47,11 @@ impl Client {
         };
         let ms = |last: Duration| u64::try_from(last.as_millis()).unwrap_or(u64::MAX);
         path.extend(query.last.map(|last| format!("&last={}", ms(last))));
+        path.extend(
+            query
+                .outcome
+                .map(|outcome| format!("&outcome={}", encode(outcome.as_str()))),
+        );
         path.extend(query.limit.map(|limit| format!("&limit={limit}")));
         path.extend(
             query

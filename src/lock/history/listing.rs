@@ -1,0 +1,93 @@
+//! Formats a page of the history.
+
+use std::time::Duration;
+
+use evermind_client::{HistoryPage, HistoryRecord};
+use humantime::parse_rfc3339;
+
+use crate::cli::{duration, table};
+use crate::lock::admin::shown;
+
+/// Removes the fraction of a second from an RFC 3339 time in UTC.
+pub(in crate::lock) fn whole_seconds(time: &str) -> String {
+    (time.split_once('.')).map_or_else(|| time.to_owned(), |(whole, _)| format!("{whole}Z"))
+}
+
+/// Returns the time since a request finished, by the cluster's wall clock. Cluster time would omit
+/// an outage. Returns `None` if the request has not finished, or the node is of release 0.2.0.
+pub(super) fn age(page: &HistoryPage, record: &HistoryRecord) -> Option<Duration> {
+    let now = parse_rfc3339(page.now.as_ref()?).ok()?;
+    let finished = parse_rfc3339(record.finished_at()?).ok()?;
+    Some(now.duration_since(finished).unwrap_or_default())
+}
+
+pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
+    let has_modes = page.records.iter().any(|record| mode(record).is_some());
+    let has_outcomes = page.records.iter().any(|record| record.outcome.is_some());
+    let has_refusals = page.records.iter().any(|record| record.refused.is_some());
+    let span = |from_ms: Option<u64>, to_ms: Option<u64>| {
+        let to_ms = to_ms.unwrap_or(page.cluster_ms);
+        from_ms.map_or_else(
+            || shown(None),
+            |ms| duration::show(to_ms.saturating_sub(ms)),
+        )
+    };
+    let row = |record: &HistoryRecord| {
+        let age_ms = age(page, record).map(duration::as_ms);
+        let age_ms = age_ms.or(record.ended_ms.map(|ms| page.cluster_ms.saturating_sub(ms)));
+        let ended = age_ms.map_or_else(|| shown(None), |ms| format!("{} ago", duration::show(ms)));
+        let mut row = vec![whole_seconds(&record.started_at), ended];
+        row.extend(has_keys.then(|| record.key.clone()));
+        row.extend([
+            (record.fencing_token).map_or_else(|| shown(None), |token| token.to_string()),
+            span(record.queued_ms, record.granted_ms.or(record.ended_ms)),
+            span(record.granted_ms, record.released_ms.or(record.ended_ms)),
+        ]);
+        row.extend(has_modes.then(|| mode(record).unwrap_or_else(|| "exclusive".to_owned())));
+        row.extend(has_refusals.then(|| record.refused.unwrap_or(0).to_string()));
+        row.extend([state(record), shown(record.owner.as_deref())]);
+        row.extend(has_outcomes.then(|| outcome(record)));
+        row
+    };
+    let mut header = vec!["STARTED", "ENDED"];
+    header.extend(has_keys.then_some("KEY"));
+    header.extend(["TOKEN", "WAITED", "HELD"]);
+    header.extend(has_modes.then_some("MODE"));
+    header.extend(has_refusals.then_some("REFUSED"));
+    header.extend(["STATE", "OWNER"]);
+    header.extend(has_outcomes.then_some("OUTCOME"));
+    let rows: Vec<_> = page.records.iter().map(row).collect();
+    format!(
+        "{}\ncomplete since {}; grants and waits that began earlier may be missing\n",
+        table::render(&header, &rows),
+        whole_seconds(&page.complete_since)
+    )
+}
+
+/// Describes the mode of a request, unless it was exclusive throughout.
+fn mode(record: &HistoryRecord) -> Option<String> {
+    match (record.share.permits, record.share.limit) {
+        (Some(permits), Some(limit)) => Some(format!("{permits} of {limit} permits")),
+        _ if record.hold => Some("hold".to_owned()),
+        _ if record.downgraded_ms.is_some() => Some("downgraded".to_owned()),
+        _ => record.share.mode.as_ref().map(ToString::to_string),
+    }
+}
+
+fn state(record: &HistoryRecord) -> String {
+    match (&record.end, record.fencing_token) {
+        (None, Some(_)) if record.released_ms.is_some() => "finished".to_owned(),
+        (None, Some(_)) => "holding".to_owned(),
+        (None, None) => "waiting".to_owned(),
+        (Some(end), Some(_)) => end.to_string(),
+        (Some(end), None) => format!("not granted: {end}"),
+    }
+}
+
+fn outcome(record: &HistoryRecord) -> String {
+    match (&record.outcome, &record.outcome_message) {
+        (Some(outcome), Some(message)) => format!("{outcome}: {message}"),
+        (Some(outcome), None) => outcome.to_string(),
+        (None, _) => shown(None),
+    }
+}
