@@ -57,6 +57,10 @@ fn every_field_and_the_order_must_match_the_log() {
         ("queuedMs", json!(106)),
         ("grantedMs", json!(210)),
         ("endedMs", json!(609)),
+        ("outcome", json!("success")),
+        ("metadata", json!({})),
+        ("refused", json!(1)),
+        ("releasedMs", json!(300)),
         ("end", json!("released")),
     ] {
         let mut records = records();

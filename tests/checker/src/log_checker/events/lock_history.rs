@@ -70,6 +70,7 @@ fn check_listing(
     for request in all.filter_map(|all| Request::until(all, at)) {
         if is_wanted(listing, &request)
             && is_reached(&request)
+            && !request.gets_other_member()
             && !listed.contains(&request.place())
         {
             if request.changed_ms() >= complete_ms {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::lock_event::{LockChange, LockEvent};
+use evermind_lock::lock_event::{LockChange, LockEvent, LockUse, WaitEnd};
 use serde_json::{Value, json};
 
 use crate::log_checker::events::Place;
@@ -28,7 +28,15 @@ pub(super) struct Requests<'a> {
 impl<'a> Requests<'a> {
     pub(super) fn new(events: &'a [Placed]) -> Self {
         let mut requests = Self::default();
+        // The requests that hold each lock. A refusal is an event of all of them.
+        let mut holders = BTreeMap::<_, Vec<usize>>::new();
         for placed in events {
+            let holders = holders.entry(&placed.1.resource).or_default();
+            if is_refusal(&placed.1) {
+                for index in &*holders {
+                    requests.all[*index].push(placed);
+                }
+            }
             let (known_as, also) = match placed.1.change {
                 LockChange::Queued(ticket) | LockChange::WaitEnded(ticket, _) => {
                     (Number::Ticket(ticket), None)
@@ -41,6 +49,7 @@ impl<'a> Requests<'a> {
                 | LockChange::Expired(token)
                 | LockChange::ForceReleased(token)
                 | LockChange::Downgraded(token)
+                | LockChange::ReleaseDeferred(token)
                 | LockChange::DelayEnded(token) => (Number::Token(token), None),
                 _ => continue,
             };
@@ -52,6 +61,11 @@ impl<'a> Requests<'a> {
                 requests.all.push(Vec::new());
             }
             requests.all[index].push(placed);
+            if let LockChange::Granted(..) = placed.1.change {
+                holders.push(index);
+            } else if end(&placed.1).is_some() {
+                holders.retain(|holder| *holder != index);
+            }
             (requests.indexes).extend(also.map(|number| (name(number), index)));
         }
         requests
@@ -77,8 +91,8 @@ impl<'a> Requests<'a> {
 pub(super) struct Request<'a> {
     /// The events up to that position: at least one.
     past: &'a [&'a Placed],
-    /// The first event after it.
-    next: Option<&'a LockEvent>,
+    /// The events after it.
+    future: &'a [&'a Placed],
 }
 
 impl<'a> Request<'a> {
@@ -87,7 +101,7 @@ impl<'a> Request<'a> {
         let count = events.partition_point(|(place, _)| *place <= at);
         (count > 0).then(|| Self {
             past: &events[..count],
-            next: events.get(count).map(|(_, event)| event),
+            future: &events[count..],
         })
     }
 
@@ -104,6 +118,15 @@ impl<'a> Request<'a> {
         self.past.iter().map(|(_, event)| event)
     }
 
+    /// Returns `true` for a wait that loses its record, now or later, because its pool is granted
+    /// another member.
+    pub(super) fn gets_other_member(&self) -> bool {
+        self.past
+            .iter()
+            .chain(self.future)
+            .any(|(_, event)| is_other_member(event))
+    }
+
     pub(super) fn ended_ms(&self) -> Option<u64> {
         let last = self.events().find(|event| end(event).is_some());
         last.map(|event| event.at_ms)
@@ -111,34 +134,47 @@ impl<'a> Request<'a> {
 
     /// The latest time at which the request was queued, granted or ended.
     pub(super) fn changed_ms(&self) -> u64 {
-        let changes = self.events().filter(|event| !is_amendment(event));
+        let is_deferral =
+            |event: &LockEvent| matches!(event.change, LockChange::ReleaseDeferred(_));
+        let changes = self
+            .events()
+            .filter(|event| !is_amendment(event) && !is_deferral(event));
         changes.map(|event| event.at_ms).max().unwrap_or_default()
     }
 
     /// Compares a record with the request. Its node may have missed any first events of the request
-    /// that precede `complete_ms`.
+    /// that precede `complete_ms`, or the end of its lock delay before then.
     pub(super) fn compare(&self, record: &Value, complete_ms: u64) -> Result<(), String> {
         let mut record = record.clone();
-        if let Some(fields) = record.as_object_mut() {
-            // The reference model's events have no wall-clock time.
-            fields.remove("startedAt");
+        // The reference model's events have no wall-clock time.
+        for name in ["startedAt", "releasedAt", "endedAt"] {
+            remove(&mut record, name);
         }
+        let refused = remove(&mut record, "refused").unwrap_or(0);
+        let later = self.future.iter().filter(|(_, e)| is_refusal(e)).count() as u64;
+        let next = self.future.first().map(|(_, event)| event);
         let old = self.events().take_while(|e| e.at_ms < complete_ms).count();
         let mut candidates = (0..=old).filter_map(|missed| self.record(missed));
-        let grant = (self.next).filter(|next| matches!(next.change, LockChange::Granted(..)));
+        let grant = next.filter(|next| matches!(next.change, LockChange::Granted(..)));
         let matches = |mut expected: Value| {
+            let refused_min = remove(&mut expected, "refused").unwrap_or(0);
+            if record["delayEndedMs"].is_null()
+                && expected["delayEndedMs"].as_u64() < Some(complete_ms)
+            {
+                remove(&mut expected, "delayEndedMs");
+            }
             // A later page may show a wait with the owner and the mode of its grant.
             if let Some(grant) = grant.filter(|_| expected != record) {
                 label(&mut expected, grant);
             }
-            expected == record
+            expected == record && (refused_min..=refused_min + later).contains(&refused)
         };
         if candidates.any(matches) {
             return Ok(());
         }
         let expected = self.record(0).unwrap_or_default();
         Err(format!(
-            "it is complete since {complete_ms} ms, and has {record}, not {expected}"
+            "it is complete since {complete_ms} ms, and has {record} with {refused} refusals, not {expected}"
         ))
     }
 
@@ -152,7 +188,13 @@ impl<'a> Request<'a> {
                 record = json!({ "key": self.key() });
                 label(&mut record, event);
             }
+            let is_first_of_grant = record["fencingToken"].is_null();
             match event.change {
+                _ if is_other_member(event) => return None,
+                LockChange::Used(_) => {
+                    record["refused"] = json!(record["refused"].as_u64().unwrap_or(0) + 1)
+                }
+                LockChange::ReleaseDeferred(_) => record["releasedMs"] = at_ms,
                 LockChange::Queued(ticket) => {
                     (record["ticket"], record["queuedMs"]) = (json!(ticket), at_ms);
                 }
@@ -165,6 +207,22 @@ impl<'a> Request<'a> {
                 _ => (record["endedMs"], record["end"]) = (at_ms, json!(end(event))),
             }
             self.add_start(&mut record, event);
+            if is_first_of_grant
+                && !record["fencingToken"].is_null()
+                && let Some(metadata) = event.description().and_then(|text| text.metadata.as_ref())
+            {
+                record["metadata"] = serde_json::from_str(metadata.as_str()).unwrap_or_default();
+            }
+            if let Some(outcome) = &event.outcome {
+                record["outcome"] = json!(if outcome.is_success {
+                    "success"
+                } else {
+                    "failure"
+                });
+                if let Some(message) = &outcome.message {
+                    record["outcomeMessage"] = json!(message.as_str());
+                }
+            }
         }
         (!record.is_null()).then_some(record)
     }
@@ -179,6 +237,7 @@ impl<'a> Request<'a> {
                 record["queuedMs"] = json!(self.past[0].1.asked.since_ms);
             }
             LockChange::Released(token)
+            | LockChange::ReleaseDeferred(token)
             | LockChange::Expired(token)
             | LockChange::ForceReleased(token) => {
                 record["fencingToken"] = json!(token);
@@ -196,8 +255,21 @@ impl<'a> Request<'a> {
 fn is_amendment(event: &LockEvent) -> bool {
     matches!(
         event.change,
-        LockChange::Downgraded(_) | LockChange::DelayEnded(_)
+        LockChange::Downgraded(_) | LockChange::DelayEnded(_) | LockChange::Used(_)
     )
+}
+
+fn is_refusal(event: &LockEvent) -> bool {
+    event.change == LockChange::Used(LockUse::RefusedAtOnce)
+}
+
+fn is_other_member(event: &LockEvent) -> bool {
+    matches!(event.change, LockChange::WaitEnded(_, WaitEnd::OtherMember))
+}
+
+/// Removes a field, and returns its value if that is a number.
+fn remove(record: &mut Value, name: &str) -> Option<u64> {
+    record.as_object_mut()?.remove(name)?.as_u64()
 }
 
 /// The `end` of a record, if the event ends a wait or a grant.
@@ -214,10 +286,15 @@ fn end(event: &LockEvent) -> Option<&'static str> {
 /// Copies the owner and the mode from an event to a record.
 fn label(record: &mut Value, event: &LockEvent) {
     if let Some(fields) = record.as_object_mut() {
-        fields.retain(|name, _| !["owner", "mode", "permits", "limit"].contains(&name.as_str()));
+        fields.retain(|name, _| {
+            !["owner", "mode", "permits", "limit", "hold"].contains(&name.as_str())
+        });
     }
     if let Some(owner) = event.description().and_then(|says| says.owner.as_ref()) {
         record["owner"] = json!(owner.as_str());
+    }
+    if event.asked.is_hold {
+        record["hold"] = json!(true);
     }
     add_mode(record, event.mode());
 }
