@@ -19,6 +19,9 @@ pub const DATA_DIR: &str = "/data";
 /// The unit in which a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
+/// Share of power cuts that also damage the history file, in parts per thousand.
+const HISTORY_DAMAGE_PER_MILLE: u64 = 500;
+
 /// Segments that a node has removed, by name. Their entries are still part of the committed log.
 pub type Archive = BTreeMap<String, Vec<u8>>;
 
@@ -152,8 +155,22 @@ impl HostDisk {
             1 => self.tables.restore(&table, lock(&self.saved).clone()),
             _ => self.tables.restore(&table, Vec::new()),
         }
+        if self.rng.chance(HISTORY_DAMAGE_PER_MILLE) {
+            self.damage_history();
+        }
         self.keep_segments();
         unsynced
+    }
+
+    /// Flips a bit of the history file. Unlike other damage, this must never affect a lock.
+    fn damage_history(&self) {
+        let disk = self.now();
+        let path = Path::new(DATA_DIR).join("history");
+        if disk.files().contains(&path) {
+            let mut bytes = disk.contents(&path);
+            self.flip(&mut bytes, |_| true);
+            disk.set_contents(&path, bytes);
+        }
     }
 
     /// Saves the current checkpoint, so that a power cut can roll back to it.

@@ -3,6 +3,7 @@
 pub mod coverage;
 mod endings;
 pub mod healthy_periods;
+mod histories;
 pub mod live_tables;
 mod names;
 pub mod regions;
@@ -183,6 +184,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let finished = finished.and_then(|()| run.heal());
     let finished = finished.and_then(|()| run.names.finish(&run.world));
     let finished = finished.and_then(|()| Upgrade::check_finished(&run.world));
+    let finished = finished.and_then(|()| histories::check_equal(&mut run.world));
     let finished = finished.and_then(|()| run.live.at_rest(&mut run.world));
     let simulated_us = run.world.now_us();
     run.periods.end(simulated_us);
