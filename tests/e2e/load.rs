@@ -1,6 +1,7 @@
 //! Resource usage and latency, from an idle cluster to a hostile load.
 
 mod disk_use;
+mod history;
 mod hostile_streams;
 mod hostile_tenant;
 mod idle;
