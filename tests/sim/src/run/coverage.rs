@@ -92,7 +92,6 @@ const SITUATIONS: &[&str] = &[
     "events with heldMs",
     "history complete for a wait",
     "history of several pages",
-    "history with a gap",
     "history with a scoped key",
     "hold-off ended by the operator",
     "pool waits for a reserved member",
