@@ -170,6 +170,9 @@ fn check_config(sent: &Sent<'_>, config: &Value) -> Result<(), String> {
         expected["owner"] = json!(owner);
     }
     sent.options.add_to(&mut expected);
+    if expected["noExpiry"] == true {
+        expected["lease"] = json!(LONGEST_LEASE_MS);
+    }
     // The log checker compares the member of a grant.
     if sent.options.any_of.iter().any(|key| config["key"] == *key) {
         expected["key"] = config["key"].clone();

@@ -84,6 +84,9 @@ impl Messages {
                 };
                 format!("{} of a {wanted}", refusal_name(refusal))
             }
+            Refusal::ExtendPastLimit {
+                left_ms: 86_400_001..,
+            } => "ExtendPastLimit of a long lock".to_owned(),
             // The message depends on whether there is a next period.
             Refusal::QuotaExceeded { next_period_ms, .. } => {
                 format!("QuotaExceeded {}", next_period_ms.is_some())

@@ -51,7 +51,7 @@ pub(super) fn check(grants: &[Grant<'_>], records: &[Record]) -> Vec<Violation> 
                     *sum_ms += extend_by_ms;
                 }
                 let lease_ms = shortest_ms.get(record.uuid.as_str()).copied();
-                (*token, lease_ms.unwrap_or_default() + *sum_ms)
+                (*token, lease_ms.unwrap_or_default().saturating_add(*sum_ms))
             }
             (_, Reply::Held(view), Some(holder)) if !holder.is_delayed => (
                 view.token,
