@@ -41,6 +41,16 @@ fn every_combination_of_options_has_one_list() {
 }
 
 #[test]
+fn the_options_of_version_3_keep_their_tags() {
+    let pool: &[u8] = &[6, 2, 1, b'a', 1, b'b'];
+    let bytes = list(&[pool, &[7]]);
+    let options = decode(&bytes).unwrap();
+    assert!(options.pool.is_some() && options.is_hold);
+    assert_eq!(encode_to_vec(&options, standard()).unwrap()[1..], bytes);
+    assert!(decode(&list(&[STORED[4], pool])).is_err());
+}
+
+#[test]
 fn a_list_that_is_not_canonical_is_refused() {
     let repeated = list(&[STORED[1], STORED[1]]);
     let out_of_order = list(&[STORED[2], STORED[1]]);
