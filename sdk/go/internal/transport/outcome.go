@@ -44,7 +44,9 @@ func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry boo
 	case reply.repeat == queued:
 		c.queuedUntil, c.failures, c.failure = clock.Mono()+positionKept, 0, nil
 		if a == c.newest || !c.hasWaitingRequest() {
-			n.send(c.next(nil))
+			again := c.next(nil)
+			again.alone = true // Even without a wait: another batch would be queued again.
+			n.send(again)
 		}
 	case reply.repeat != noRepeat || lapsed:
 		c.uncertain = c.uncertain || reply.repeat == batchRefused
