@@ -5,10 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -100,16 +97,12 @@ func (f writerFunc) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestOversizedResponseIsRefusedAndLogged(t *testing.T) {
-	huge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `{"fencingToken":1}`+strings.Repeat(" ", 16<<20))
-	}))
-	defer huge.Close()
+func TestReasonForARetryIsLogged(t *testing.T) {
 	untilLogged, cancel := context.WithCancel(ctx)
 	defer cancel()
-	client := connect(t, at(huge.URL), func(config *evermind.Config) {
+	client := connect(t, at("http://127.0.0.1:1"), func(config *evermind.Config) {
 		config.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line string) {
-			if strings.Contains(line, "larger than 16 MiB") {
+			if strings.Contains(line, "connection refused") {
 				cancel()
 			}
 		}), nil))

@@ -1,11 +1,14 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -154,5 +157,24 @@ func TestWaitVisitsSlowNodesButNotTwoInARow(t *testing.T) {
 		if got != want {
 			t.Errorf("with the slow nodes %q: got %s, want %s", slow, got, want)
 		}
+	}
+}
+
+type oversized struct{}
+
+func (oversized) RoundTrip(*http.Request) (*http.Response, error) {
+	body := bytes.NewReader(make([]byte, 16<<20+1))
+	return &http.Response{StatusCode: http.StatusOK, ContentLength: body.Size(), Body: io.NopCloser(body)}, nil
+}
+
+// The flight has no timer, which would close it on a busy machine.
+func TestOversizedResponseIsRefused(t *testing.T) {
+	transport := threeNodes(t, oversized{})
+	a := transport.newCall(context.Background(), Call{Path: "/v1/locks"}).next(nil)
+	a.prepare(0)
+	f := &flight{lane: transport.current.lanes[general], attempts: []*attempt{a}, ctx: context.Background()}
+	_, replies := f.exchange()
+	if reply := replies[0]; reply.final() || !strings.Contains(fmt.Sprint(reply.Cause), "larger than 16 MiB") {
+		t.Errorf("got %s: %v", reply.Code, reply.Cause)
 	}
 }
