@@ -190,5 +190,8 @@ fn the_layout_is_frozen() {
     }
     let bytes = disk.contents(Path::new(PATH));
     let mix = |hash: u32, byte: &u8| hash.wrapping_mul(31).wrapping_add(u32::from(*byte));
-    assert_eq!((bytes.len(), bytes.iter().fold(0, mix)), (0, 0));
+    assert_eq!(
+        (bytes.len(), bytes.iter().fold(0, mix)),
+        (18_316, 724_106_711)
+    );
 }
