@@ -37,6 +37,30 @@ describe("the console's licences", () => {
     expect(await stored()).toMatchObject({ name: 'renamed', limit: 2000 });
   });
 
+  test('let an operator create a key for the built-in licence, and list the long locks of a deleted key', async () => {
+    const { licences } = await admin<{ licences: { id: string; builtIn: boolean }[] }>(
+      'GET',
+      '/admin/licences',
+    );
+    const page = await open(
+      shared().adminToken,
+      `licences?id=${licences.find(({ builtIn }) => builtIn)?.id ?? ''}`,
+    );
+    const dialog = page.getByRole('dialog');
+    const name = randomUUID();
+    await button(page, 'Create API key').click();
+    await dialog.getByLabel('Name').fill(name);
+    await dialog.getByLabel('Place and end holds').check();
+    await button(dialog, 'Create API key').click();
+    const created = client({ apiKey: await dialog.getByLabel('New API key').inputValue() });
+    await created.acquire({ key: name, lease: 3 * 86_400_000 });
+    await button(dialog, 'Close').click();
+    await button(rows(page, 'API keys', name), 'Delete').click();
+    await button(dialog, 'Delete API key').click();
+    await dialog.getByRole('link', { name }).click();
+    await rows(page, 'Holders', '2 d 23 h').waitFor();
+  });
+
   test('let a team create an API key, and show the use of its locks', async () => {
     const { apiKey, licenceKey } = await Tenant.create();
     const page = await open(apiKey, 'licences');

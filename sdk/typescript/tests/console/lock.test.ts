@@ -108,11 +108,45 @@ describe("the console's page of a lock", () => {
     expect(await tenant.client.getLock(KEY)).toBeNull();
   });
 
+  test.for(['the admin token', 'the permission hold'])('places and ends a hold with %s', async (who) => {
+    const tenant = await Tenant.create();
+    const secret =
+      who === 'the admin token'
+        ? shared().adminToken
+        : await tenant.createKey({ permissions: ['acquire', 'read', 'hold'] });
+    const page = await open(secret, `locks?identity=${tenant.identity}`);
+    const dialog = page.getByRole('dialog');
+    const place = async (until: string) => {
+      await dialog.getByLabel('Reason').fill('release freeze');
+      await dialog.getByLabel('Owner').fill('ann');
+      await dialog.getByLabel('Until').fill(until);
+      await button(dialog, 'Place hold').click();
+    };
+    await button(page, 'Place hold').click();
+    await dialog.getByLabel('Lock').fill(KEY);
+    await place('2001-01-01T00:00');
+    await dialog.getByRole('alert').filter({ hasText: '366 days' }).waitFor();
+    await place('');
+    await page.getByText('On hold: release freeze').waitFor();
+    await rows(page, 'Holders', 'No expiry').waitFor();
+    expect(await tenant.client.getLock(KEY)).toMatchObject({ owner: 'ann', hold: true, noExpiry: true });
+
+    await button(page, 'End hold').click();
+    await dialog.getByLabel('Reason').fill('it has shipped');
+    await button(dialog, 'End hold').click();
+    await rows(page, 'History', 'Hold ended').waitFor();
+    await button(page, 'Place hold').click();
+    await place(new Date(Date.now() + 65 * 86_400_000).toISOString().slice(0, 16));
+    await page.getByText(/It ends on .*, in 6[45] d/).waitFor();
+    await show(page, 'locks?status=hold', 'Locks');
+    await rows(page, 'Locks', KEY).getByText('On hold').waitFor();
+  });
+
   test('names a deadlock of two sessions, and not a plain wait', async () => {
     const tenant = await Tenant.create();
     const ann = await tenant.holdInSession('a', 'ann');
     const ben = await tenant.holdInSession('b', 'ben');
-    await tenant.queue('b', 'ann', ann);
+    await tenant.queue('b', 'ann', { session: ann });
     const page = await open(tenant.apiKey, 'lock?key=b');
     const deadlock = page.getByRole('alert').filter({ hasText: 'Deadlock' });
     await page.getByText('No holder waits for another lock').waitFor();
@@ -121,7 +155,9 @@ describe("the console's page of a lock", () => {
     await rows(page, 'Most contended locks', 'Contended').waitFor();
     expect(await page.getByText('Deadlock').count()).toBe(0);
 
-    const ms = await timed(() => Promise.all([tenant.queue('a', 'ben', ben), deadlock.waitFor()]));
+    const ms = await timed(() =>
+      Promise.all([tenant.queue('a', 'ben', { session: ben }), deadlock.waitFor()]),
+    );
     measured('a deadlock is named', ms, 5_000);
     await show(page, 'lock?key=b', 'b');
     await deadlock.getByText(/ann.* waits for b,\s+held by ben/).waitFor();

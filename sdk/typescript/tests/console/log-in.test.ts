@@ -6,7 +6,7 @@ import { deleteApiKey } from '@evermind-sh/sdk';
 import { shared } from '../harness/shared.ts';
 import { button, connection, logIn, secretField, show, useChromium } from './support/browser.ts';
 import { IS_FULL_SIZE } from './support/size.ts';
-import { Tenant } from './support/tenant.ts';
+import { Tenant, admin } from './support/tenant.ts';
 
 /** The most bytes that a browser downloads until it shows the overview: files and their headers. */
 const FIRST_LOAD_BYTES_MAX = 200_000;
@@ -58,6 +58,18 @@ describe('the login to the console', () => {
     await button(page, 'Log out').click();
     await secretField(page).waitFor();
     expect(await page.context().cookies()).toEqual([]);
+  });
+
+  test('takes a ticket once, and removes it from the URL', async () => {
+    const [page, other] = await Promise.all([blank(), blank()]);
+    const { ticket } = await admin<{ ticket: string }>('POST', '/console/ticket');
+    const link = `${shared().endpoints[0] ?? ''}/console/#ticket=${ticket}`;
+    await page.goto(link);
+    await page.getByRole('heading', { name: 'Overview' }).waitFor();
+    expect(page.url()).not.toContain(ticket);
+    await other.goto(link);
+    await other.getByRole('alert').filter({ hasText: 'The log-in failed' }).waitFor();
+    await logIn(other, shared().adminToken);
   });
 
   test('ends when its API key is deleted', async () => {

@@ -53,6 +53,7 @@ describe('every view of the console', () => {
   test('is accessible in light, dark and at 390 px, and shows hostile text as text', async () => {
     const tenant = await Tenant.create(HOSTILE);
     await tenant.deadlock(['a', HOSTILE], ['b', 'ben']);
+    await tenant.run(HOSTILE, HOSTILE, { outcome: 'failure', outcomeMessage: HOSTILE });
     await tenant.hold(HOSTILE, HOSTILE, { [HOSTILE]: HOSTILE });
     await tenant.queue(HOSTILE, 'cat');
     await tenant.queue(HOSTILE, 'dan');
@@ -88,6 +89,17 @@ describe('every view of the console', () => {
     await logIn(page, tenant.apiKey);
     await show(page, 'licences', 'Licence and API keys');
     await inspect(page, 'team');
+  });
+
+  test('of a hold and of the help is accessible too', async () => {
+    const tenant = await Tenant.create();
+    await tenant.post('/v1/holds', { key: 'frozen', owner: HOSTILE, reason: HOSTILE });
+    const page = await open(tenant.apiKey, 'lock?key=frozen');
+    await button(page, 'End hold').waitFor();
+    await page.evaluate(axe.source);
+    await inspect(page, 'hold');
+    await show(page, 'help', 'Help');
+    await inspect(page, 'help');
   });
 
   test('shows an API key with a prefix nothing outside it', async () => {
@@ -133,6 +145,25 @@ describe('every view of the console', () => {
     const received = (await Promise.all(bodies)).join('\n');
     expect(received).toContain('team/later');
     expect(received).not.toContain('hidden');
+  });
+
+  test('links only to HTTP URLs that show their real host', async () => {
+    const tenant = await Tenant.create();
+    await tenant.hold('job', 'https://ci.example/runs/7', {
+      note: 'see (https://wiki.example:8443/a?b=c).',
+      script: 'javascript:alert(1)',
+      user: 'https://ci.example@evil.example/',
+      reversed: 'https://ci.example/\u202Egnp.exe',
+    });
+    const page = await open(tenant.apiKey, 'lock?key=job');
+    await rows(page, 'Holders').waitFor();
+    const links = rows(page, 'Holders').getByRole('link');
+    expect(
+      await links.evaluateAll((all: HTMLAnchorElement[]) => all.map(({ href, rel }) => [href, rel])),
+    ).toEqual([
+      ['https://ci.example/runs/7', 'noopener noreferrer'],
+      ['https://wiki.example:8443/a?b=c', 'noopener noreferrer'],
+    ]);
   });
 
   test('of events has a filter and a pause', async () => {

@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto';
 
 import { onTestFinished } from 'vitest';
 
-import { type ApiKeyTerms, Evermind, createApiKey } from '@evermind-sh/sdk';
+import { type ApiKeyTerms, type Evermind, createApiKey } from '@evermind-sh/sdk';
 
-import { shared } from '../../harness/shared.ts';
+import { client, shared } from '../../harness/shared.ts';
 import { until } from '../../harness/until.ts';
 
 /** A lease or a wait that outlasts every test, in ms. */
@@ -25,7 +25,7 @@ export class Tenant {
     this.licenceId = licence.id;
     this.licenceKey = licence.licenceKey;
     this.apiKey = apiKey;
-    this.client = new Evermind({ apiKey, endpoint: shared().endpoints });
+    this.client = client({ apiKey });
     onTestFinished(async () => {
       this.#end.abort();
       await this.client.close();
@@ -39,7 +39,7 @@ export class Tenant {
     const { apiKey } = await createApiKey({
       licenceKey: licence.licenceKey,
       endpoint: shared().endpoints,
-      permissions: ['acquire', 'read', 'force'],
+      permissions: ['acquire', 'read', 'force', 'hold'],
     });
     return new Tenant(licence, apiKey);
   }
@@ -53,15 +53,30 @@ export class Tenant {
     return this.client.acquire({ key, owner, metadata, lease: LONG });
   }
 
+  /** Sends a request with the tenant's API key. */
+  post<T>(path: string, body: object): Promise<T> {
+    return send(this.apiKey, 'POST', path, body);
+  }
+
+  /** Acquires a lock, and releases it with these fields. */
+  async run(key: string, owner: string, release: object = {}): Promise<void> {
+    const { config } = await this.hold(key, owner);
+    await this.post('/lock/release', { key, uuid: config.uuid, ...release });
+  }
+
   /** Returns once the request is in the queue. `outcome` is its later response or error. */
-  async queue(key: string, owner: string, session?: string): Promise<{ outcome: Promise<unknown> }> {
+  async queue(
+    key: string,
+    owner: string,
+    terms: object = { lease: LONG },
+  ): Promise<{ outcome: Promise<unknown> }> {
     const waiting = async () => (await this.client.getLock(key))?.waiting ?? 0;
     const before = await waiting();
     const outcome = this.client
       .acquire({
         key,
         owner,
-        ...(session ? { session } : { lease: LONG }),
+        ...terms,
         wait: LONG,
         signal: this.#end.signal,
       })
@@ -80,7 +95,10 @@ export class Tenant {
   /** Makes two sessions, each given as a lock and its owner, wait for each other. */
   async deadlock(one: [string, string], other: [string, string]): Promise<void> {
     const sessions = await Promise.all([this.holdInSession(...one), this.holdInSession(...other)]);
-    await Promise.all([this.queue(other[0], one[1], sessions[0]), this.queue(one[0], other[1], sessions[1])]);
+    await Promise.all([
+      this.queue(other[0], one[1], { session: sessions[0] }),
+      this.queue(one[0], other[1], { session: sessions[1] }),
+    ]);
   }
 }
 
@@ -91,11 +109,14 @@ interface Licence {
 }
 
 /** Sends a request with the admin token to the shared cluster. */
-export async function admin<T>(method: string, path: string, body?: object): Promise<T> {
-  const { adminToken, endpoints } = shared();
+export const admin = <T>(method: string, path: string, body?: object): Promise<T> =>
+  send(shared().adminToken, method, path, body);
+
+async function send<T>(secret: string, method: string, path: string, body?: object): Promise<T> {
+  const { endpoints } = shared();
   const response = await fetch(`${endpoints[0] ?? ''}${path}`, {
     method,
-    headers: { Authorization: `Bearer ${adminToken}`, 'Content-Type': 'application/json' },
+    headers: { Authorization: `Bearer ${secret}`, 'Content-Type': 'application/json' },
     body: body ? JSON.stringify(body) : null,
   });
   const text = await response.text();
