@@ -256,7 +256,7 @@ impl Model {
         }
         let readers = self.holding(resource)?.held.values();
         let mut ends = readers.map(|reader| reader.grant.expires_ms);
-        let outlasts_leases = writer.terms.keys.is_none() && ends.all(|ms| ms < writer.ends_ms());
+        let outlasts_leases = writer.queue_count() == 1 && ends.all(|ms| ms < writer.ends_ms());
         let has_waited = self.now_ms - writer.joined_ms >= MAX_HOLD_MS_MIN;
         let max_ms = (MAX_HOLD_LEASES * held.lease_ms).max(MAX_HOLD_MS_MIN);
         (outlasts_leases || has_waited).then_some((granted_ms + max_ms, Some(writer.ticket)))
