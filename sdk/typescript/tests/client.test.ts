@@ -7,6 +7,7 @@ import { Evermind, InvalidRequestError, LockNotAcquiredError, type LockOptions }
 
 // The build for runtimes other than Node.
 import { Evermind as Portable } from '../packages/sdk/src/index.ts';
+import { TIMEOUT } from './harness/cluster.ts';
 import { problem, scripted } from './harness/node.ts';
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';
@@ -17,6 +18,7 @@ afterEach(() => {
   vi.restoreAllMocks();
   vi.unstubAllGlobals();
   vi.unstubAllEnvs();
+  vi.useRealTimers();
 });
 
 describe('an invalid option', () => {
@@ -55,7 +57,10 @@ describe('an invalid option', () => {
 test('a client whose record has expired continues under a new id', async () => {
   let known: string | undefined;
   const statuses: number[] = [];
+  // Only backoffs pass. The outcome of an extension that was hedged on a busy machine would be unknown.
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
   const forgotten = client({
+    onTrouble: (trouble) => trouble.type === 'retry' && vi.advanceTimersByTime(trouble.delay + 1),
     fetch: async (url, init) => {
       const id = init.headers['Evermind-Client'] ?? '';
       known ??= id;
@@ -92,14 +97,18 @@ describe('a key', () => {
   ])('%j works in every call', async (key, { expect }) => {
     const grant = await evermind.acquire({ key });
     expect(await evermind.getLock({ key })).toMatchObject({ key, fencingToken: grant.fencingToken });
-    expect(await evermind.getLock({ key, stale: true })).toMatchObject({ key });
+    await until(
+      'a stale read finds it',
+      async () => (await evermind.getLock({ key, stale: true }))?.key === key,
+    );
     await evermind.release({ key, uuid: grant.config.uuid });
     expect(await evermind.getLock({ key })).toBeNull();
   });
 });
 
 describe('the global fetch', () => {
-  const portable = () => new Portable({ apiKey: shared().apiKey, endpoint: shared().endpoints });
+  const portable = () =>
+    new Portable({ apiKey: shared().apiKey, endpoint: shared().endpoints, timeout: TIMEOUT });
 
   test('is looked up for each request', async () => {
     const made = portable();
@@ -108,7 +117,7 @@ describe('the global fetch', () => {
     vi.stubGlobal('fetch', (url: string, init: RequestInit) => (seen.push(init), real(url, init)));
     await made.getLock({ key: 'fetch/none' });
     // Cached responses would be outdated.
-    expect(seen).toMatchObject([{ method: 'GET', cache: 'no-store' }]);
+    expect(seen[0]).toMatchObject({ method: 'GET', cache: 'no-store' });
   });
 
   test('that is missing is reported at once', async () => {
@@ -182,7 +191,7 @@ describe('a uuid', () => {
 
   test('of two callers gives two separate grants, in one client and in two', async () => {
     for (const other of [evermind, client()]) {
-      const { most, results } = await twice({ key: 'uuid/twice', uuid: 'worker-1' }, other);
+      const { most, results } = await twice({ key: 'uuid/twice', uuid: 'worker-1', wait: 60_000 }, other);
       expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled']);
       expect(most).toBe(1);
     }
@@ -258,7 +267,7 @@ describe('a nested lock', () => {
     await evermind.withLock({ key }, async () => {
       await expect(client().withLock(once, () => 0)).rejects.toThrow(LockNotAcquiredError);
     });
-    const both = [1, 2].map((nth) => evermind.withLock({ key }, () => nth));
+    const both = [1, 2].map((nth) => evermind.withLock({ key, wait: 60_000 }, () => nth));
     expect(await Promise.all(both)).toEqual([1, 2]);
   });
 

@@ -17,13 +17,14 @@ describe.concurrent('events', () => {
     })();
     // Until the first request was answered, nothing is seen.
     let token = 0;
-    while (seen.length < 2) {
+    while (seen.length < 3) {
       const lock = await evermind.lock({ key: 'events/a', owner: 'ann' });
       token = lock.fencingToken;
       await lock.release();
     }
     await evermind.withLock({ key: 'elsewhere' }, () => undefined);
-    const [granted, released] = seen;
+    // Watching may have begun while the lock was held.
+    const [granted, released] = seen.slice(seen[0]?.type === 'released' ? 1 : 0);
     expect(granted).toMatchObject({ type: 'granted', key: 'events/a', owner: 'ann' });
     expect(released).toMatchObject({ type: 'released', fencingToken: granted?.fencingToken });
     expect(granted?.fencingToken).toBeLessThanOrEqual(token);

@@ -11,7 +11,7 @@ describe('withLock', () => {
     onTestFinished(() => cluster.stop());
     const evermind = cluster.client();
     const key = 'leader';
-    const lease = 6_000;
+    const lease = 10_000;
     const leader = await cluster.leader();
     // All clients start with the node that is killed.
     const endpoint = [leader.http, ...cluster.endpoints.filter((url) => url !== leader.http)];
@@ -21,7 +21,7 @@ describe('withLock', () => {
       .withLock({ key, lease }, async ({ fencingToken, signal }) => {
         const waiting = cluster
           .client({ endpoint })
-          .withLock({ key, retryAttempts: 100, lease }, (lock) => lock.fencingToken);
+          .withLock({ key, wait: Infinity, lease }, (lock) => lock.fencingToken);
         await until(
           'the second client is waiting',
           async () => (await evermind.getLock({ key }))?.waiting === 1,
@@ -71,7 +71,7 @@ describe('withLock', () => {
     async function bothAreHeld(): Promise<void> {
       await until(
         'both locks are held',
-        async () => (await evermind.listLocks({ prefix: 'dead/' })).locks.length === 2,
+        async () => (await cluster.client().listLocks({ prefix: 'dead/' })).locks.length === 2,
       );
     }
   });

@@ -42,7 +42,7 @@ test('a holder that is frozen past its lease gets an aborted signal, and its wri
 
     child.kill('SIGSTOP');
     // The lease expires, and another client acquires the lock.
-    const next = await evermind.acquire({ key, lease: 60_000, retryAttempts: 20 });
+    const next = await evermind.acquire({ key, lease: 60_000, wait: 60_000 });
     expect(next.fencingToken).toBeGreaterThan(holds['fencingToken'] as number);
     const written = await fetch(store.url, { method: 'PUT', body: String(next.fencingToken) });
     expect(written.status).toBe(204);

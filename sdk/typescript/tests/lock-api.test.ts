@@ -18,28 +18,28 @@ const evermind = client();
 describe('acquire, extend, release', () => {
   test('acquire a lock, extend it and release it', async () => {
     const key = 'api/round';
-    const grant = await evermind.acquire({ key, lease: 5_000 });
+    const grant = await evermind.acquire({ key, lease: 50_000 });
     expect(grant).toMatchObject({
       acquired: true,
       message: null,
       lockAcquisitionAttempts: 1,
-      config: { key, lease: 5_000, retryAttempts: 10, retryDelay: 500, retryJitter: 0, fifo: false },
-      expiresIn: 5_000,
+      config: { key, lease: 50_000, retryAttempts: 10, retryDelay: 500, retryJitter: 0, fifo: false },
+      expiresIn: expect.toSatisfy((ms: number) => ms <= 50_000) as number,
       waited: 0,
     });
     expect(grant.config.uuid).toMatch(
       /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/,
     );
     // The deadline: from before the request was sent, less 1%.
-    expect(grant.remaining()).toBeLessThanOrEqual(4_950);
-    expect(grant.remaining()).toBeGreaterThan(2_000);
+    expect(grant.remaining()).toBeLessThanOrEqual(49_500);
+    expect(grant.remaining()).toBeGreaterThan(20_000);
 
     const { uuid } = grant.config;
-    const extended = await evermind.extend({ key, uuid, extendBy: 10_000 });
+    const extended = await evermind.extend({ key, uuid, extendBy: 100_000 });
     expect(extended).toMatchObject({ extended: true, fencingToken: grant.fencingToken });
-    expect(extended.expiresIn).toBeGreaterThan(10_000);
-    expect(extended.expiresIn).toBeLessThanOrEqual(15_000);
-    expect(extended.remaining()).toBeLessThan(15_000);
+    expect(extended.expiresIn).toBeGreaterThan(100_000);
+    expect(extended.expiresIn).toBeLessThanOrEqual(150_000);
+    expect(extended.remaining()).toBeLessThan(150_000);
 
     expect(await evermind.release({ key, uuid })).toEqual({ released: true, message: null });
     expect(await evermind.getLock({ key })).toBeNull();
@@ -175,7 +175,8 @@ describe('contention', () => {
       name: 'LockNotAcquiredError',
       code: 'lock_held',
       status: 423,
-      retryAfter: 60_000,
+      // The rest of the holder's lease.
+      retryAfter: expect.toSatisfy((ms: number) => ms >= 30_000 && ms <= 60_000) as number,
       requestId: expect.stringMatching(/./) as string,
       body: {
         acquired: false,

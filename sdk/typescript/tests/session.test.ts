@@ -2,6 +2,7 @@ import { describe, test } from 'vitest';
 
 import { LockLostError, createApiKey } from '@evermind-sh/sdk';
 
+import { TIMEOUT } from './harness/cluster.ts';
 import { client, shared } from './harness/shared.ts';
 import { until } from './harness/until.ts';
 
@@ -23,10 +24,10 @@ describe.concurrent('a session', () => {
   });
 
   test('keeps its locks past its ttl, and releases them when it is closed', async ({ expect }) => {
-    const session = await evermind.session({ ttl: 3_000, owner: 'ann' });
+    const session = await evermind.session({ ttl: 10_000, owner: 'ann' });
     for (const key of ['session/a', 'session/b']) await evermind.acquire({ key, session: session.id });
     const began = performance.now();
-    await until('the ttl has passed', () => performance.now() - began > 4_000);
+    await until('the ttl has passed', () => performance.now() - began > 11_000);
     expect(await evermind.getLock({ key: 'session/a' })).toMatchObject({ owner: 'ann' });
     expect(session.signal.aborted).toBe(false);
     expect(session.remaining()).toBeGreaterThan(0);
@@ -57,7 +58,7 @@ describe.concurrent('a session', () => {
   });
 
   test('reports a lock that was force-released', async ({ expect }) => {
-    const session = await evermind.session({ ttl: 6_000 });
+    const session = await evermind.session({ ttl: 20_000 });
     expect(session.name).toMatch(/^ses_\d+$/);
     const { fencingToken } = await evermind.acquire({ key: 'session-forced', session: session.id });
     const { adminToken, endpoints } = shared();
@@ -72,7 +73,7 @@ describe.concurrent('a session', () => {
   test('has locks with their own signal and remaining time', async ({ expect }) => {
     const session = await evermind.session({ ttl: 120_000, owner: 'ann' });
     const kept = await session.lock('session/kept');
-    const limited = await session.lock('session/limited', { maxHold: 5_000 });
+    const limited = await session.lock('session/limited', { maxHold: 10_000 });
     const result = await session.withLock(['session/c', 'session/d'], () => evermind.getLock('session/d'));
     expect(result).toMatchObject({ owner: 'ann' });
     expect(await evermind.getLock('session/d')).toBeNull();
@@ -86,7 +87,12 @@ describe.concurrent('a session', () => {
 
   test('can be listed, and closed by force', async ({ expect }) => {
     const { licenceKey, endpoints: endpoint } = shared();
-    const { apiKey } = await createApiKey({ licenceKey, endpoint, permissions: ['read', 'force'] });
+    const { apiKey } = await createApiKey({
+      licenceKey,
+      endpoint,
+      permissions: ['read', 'force'],
+      timeout: TIMEOUT,
+    });
     const operator = client({ apiKey });
     const session = await client({ owner: 'listed' }).session({ ttl: 120_000 });
     await session.lock('session/listed');

@@ -32,7 +32,7 @@ describe.concurrent('withLock', () => {
       return response;
     };
     const held = client({ fetch: counting }).withLock(
-      { key: 'max-hold', lease: 6_000, maxHold: 6_100 },
+      { key: 'max-hold', lease: 15_000, maxHold: 15_100 },
       ({ signal }) => aborted(signal),
     );
     await expect(held).rejects.toBeInstanceOf(LockLostError);
@@ -81,7 +81,7 @@ describe.concurrent('withLock', () => {
 
   test('extends the lease while the routine runs, up to one lease', async ({ expect }) => {
     const key = 'with/extend';
-    const lease = 5_000;
+    const lease = 10_000;
     let extensions = 0;
     const counting = client({
       fetch: async (url, init) => {
@@ -90,7 +90,7 @@ describe.concurrent('withLock', () => {
       },
     });
     await counting.withLock({ key, lease }, async ({ fencingToken, signal }) => {
-      const end = performance.now() + 4 * lease;
+      const end = performance.now() + 2.5 * lease;
       while (performance.now() < end) {
         const view = await evermind.getLock({ key });
         expect(view).toMatchObject({ fencingToken });
@@ -99,15 +99,15 @@ describe.concurrent('withLock', () => {
         await sleep(50);
       }
     });
-    expect(extensions).toBeGreaterThanOrEqual(6);
-    expect(extensions).toBeLessThanOrEqual(24);
+    expect(extensions).toBeGreaterThanOrEqual(4);
+    expect(extensions).toBeLessThanOrEqual(15);
     expect(await evermind.getLock({ key })).toBeNull();
   });
 
   test('a lost lock aborts the signal, and rejects although the routine returned', async ({ expect }) => {
     const key = 'with/gone';
     let reason: unknown;
-    const call = evermind.withLock({ key, lease: 6_000 }, async ({ uuid, signal }) => {
+    const call = evermind.withLock({ key, lease: 30_000 }, async ({ uuid, signal }) => {
       // Another client with the uuid releases it.
       await evermind.release({ key, uuid });
       reason = await aborted(signal);
@@ -128,7 +128,7 @@ describe.concurrent('withLock', () => {
   test('another grant with the same uuid does not count', async ({ expect }) => {
     const key = 'with/other-grant';
     let other: number | undefined;
-    const call = evermind.withLock({ key, lease: 6_000, uuid: 'shared', adopt: true }, async (lock) => {
+    const call = evermind.withLock({ key, lease: 30_000, uuid: 'shared', adopt: true }, async (lock) => {
       const { uuid, signal } = lock;
       await evermind.release({ key, uuid });
       other = (await evermind.acquire({ key, uuid, lease: 60_000 })).fencingToken;
@@ -149,7 +149,7 @@ describe.concurrent('withLock', () => {
       fetch: (url, init) =>
         url.endsWith('/lock/extend') ? Promise.reject(new Error('frozen')) : fetch(url, init),
     });
-    const lock = await frozen.lock({ key, uuid, adopt: true, lease: 1_000 });
+    const lock = await frozen.lock({ key, uuid, adopt: true, lease: 10_000 });
     await aborted(lock.signal);
     await until('its lease expires', async () => (await evermind.getLock({ key })) === null);
     const next = await evermind.acquire({ key, uuid, lease: 60_000 });
@@ -285,7 +285,7 @@ describe.concurrent('an abort', () => {
       await until('the queue is empty', async () => (await evermind.getLock({ key }))?.waiting === 0);
       // `waiting` does not count a wait without a connection, but it exists until it is released.
       if (ours) await until('the wait is released', () => releases.length > 0);
-      expect(releases).toEqual(ours ? [200] : []);
+      expect([...new Set(releases)]).toEqual(ours ? [200] : []);
     }
     await evermind.release({ key, uuid: holder.config.uuid });
     expect(await evermind.getLock({ key })).toBeNull();

@@ -11,6 +11,7 @@ import {
   QuotaExceededError,
 } from '@evermind-sh/sdk';
 
+import { TIMEOUT } from '../harness/cluster.ts';
 import { evermind, rust, type Said, start } from '../harness/command.ts';
 import { licence } from '../harness/licence.ts';
 import { client, shared } from '../harness/shared.ts';
@@ -49,7 +50,7 @@ async function raw(method: string, body: object): Promise<{ status: number; body
 describe.concurrent('API keys', () => {
   test('are created and deleted with a licence key', async ({ expect }) => {
     const { licenceKey, endpoints } = shared();
-    const { apiKey, id } = await createApiKey({ licenceKey, endpoint: endpoints });
+    const { apiKey, id } = await createApiKey({ licenceKey, endpoint: endpoints, timeout: TIMEOUT });
     expect(apiKey).toMatch(/^evk_/);
     expect(id).toBeTruthy();
     expect(await isValid(apiKey)).toBe(true);
@@ -66,7 +67,7 @@ describe.concurrent('API keys', () => {
   });
 
   test('are not created with an unknown licence key', async ({ expect }) => {
-    const call = createApiKey({ licenceKey: 'evl_wrong', endpoint: shared().endpoints });
+    const call = createApiKey({ licenceKey: 'evl_wrong', endpoint: shared().endpoints, timeout: TIMEOUT });
     await expect(call).rejects.toMatchObject({ status: 401 });
   });
 

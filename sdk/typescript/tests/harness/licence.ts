@@ -1,5 +1,6 @@
 import { createApiKey } from '@evermind-sh/sdk';
 
+import { TIMEOUT } from './cluster.ts';
 import { shared } from './shared.ts';
 
 /** The licence of a single test. */
@@ -26,7 +27,11 @@ export async function licence(name: string, limit?: number): Promise<Licence> {
   };
   const issued = await ask('POST', '', { name, limit, period: 'none' });
   const id = issued['id'] as string;
-  const { apiKey } = await createApiKey({ licenceKey: issued['licenceKey'] as string, endpoint: endpoints });
+  const { apiKey } = await createApiKey({
+    licenceKey: issued['licenceKey'] as string,
+    endpoint: endpoints,
+    timeout: TIMEOUT,
+  });
   return {
     apiKey,
     used: async () => (await ask('GET', `/${id}/usage`))['used'] as number,
