@@ -32,8 +32,11 @@ const write = (line) => process.stdout.write(`${JSON.stringify(line)}\n`);
 const aborted = (signal) => (signal.aborted ? Promise.resolve() : once(signal, 'abort'));
 const describe = (error) => `${error}${error?.cause ? `: ${describe(error.cause)}` : ''}`;
 
-function terms({ key, keys, lease, wait, uuid, mode, limit, maxHold }, signal) {
-  return { key, keys, lease, wait: wait === 'forever' ? Infinity : wait, uuid, mode, limit, maxHold, signal };
+const lifetime = (lease) => (lease === 'forever' ? { noExpiry: true } : { lease });
+
+function terms({ key, keys, anyOf, lease, wait, uuid, mode, limit, maxHold }, signal) {
+  if (wait === 'forever') wait = Infinity;
+  return { key, keys, anyOf, ...lifetime(lease), wait, uuid, mode, limit, maxHold, signal };
 }
 
 /** Starts a scoped call, and resolves when its routine starts. */
@@ -76,19 +79,21 @@ const OPERATIONS = {
     const { fencingToken, config, remaining } = await evermind.acquire(terms(command, signal));
     return { key: config.key, fencingToken, uuid: config.uuid, remaining: remaining() };
   },
-  async extend({ key, uuid, by }, signal) {
-    return { remaining: (await evermind.extend({ key, uuid, extendBy: by, signal })).remaining() };
+  async extend({ key, uuid, by, lease }, signal) {
+    const { remaining } = await evermind.extend({ key, uuid, extendBy: by, ...lifetime(lease), signal });
+    return { remaining: remaining() };
   },
-  async release({ key, uuid }, signal) {
-    await evermind.release({ key, uuid, signal });
+  async release({ key, uuid, outcome, outcomeMessage }, signal) {
+    await evermind.release({ key, uuid, outcome, outcomeMessage, signal });
   },
   async get({ key }, signal) {
     return { held: (await evermind.getLock({ key, signal })) !== null };
   },
   lock(command, signal) {
-    const { key, keys, ...options } = terms(command, signal);
+    const { key, keys, anyOf, ...options } = terms(command, signal);
     const source = held.get(command.session)?.handle ?? evermind;
-    const start = () => scoped(command, (routine) => source.withLock(keys ?? key, options, routine));
+    const start = () =>
+      scoped(command, (routine) => source.withLock(keys ?? key ?? { anyOf }, options, routine));
     return command.inside ? held.get(command.inside).inside(start) : start();
   },
   campaign(command, signal) {

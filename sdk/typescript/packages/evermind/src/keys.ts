@@ -40,9 +40,16 @@ export async function remove(words: readonly string[]): Promise<void> {
   const options = licenceOptions(args);
   const apiKey = checked('apiKey', given === '-' ? await fromStdin() : given.trim());
   await withJsonErrors(args, async () => {
-    await withEndpoints(() => deleteApiKey({ ...options, apiKey }));
+    const deleted = await withEndpoints(() => deleteApiKey({ ...options, apiKey }));
+    if (deleted) {
+      const keys = deleted.longLocks.map(({ key }) => escape(key)).join(', ');
+      process.stderr.write(
+        `warning: these long locks of the API key stay held: ${keys}${deleted.complete ? '' : ', and possibly more'}\n` +
+          'hint: `evermind lock unhold KEY` releases one\n',
+      );
+    }
     await (args.flag('json')
-      ? writeJson({ deleted: true })
+      ? writeJson({ deleted: true, ...deleted })
       : write('deleted: every node rejects this API key now\n'));
   });
 }

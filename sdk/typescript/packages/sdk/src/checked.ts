@@ -15,7 +15,8 @@ export function sendable<T extends object>(body: T): T {
   for (const name in body) {
     const value = body[name];
     if ((typeof value === 'number' && !Number.isFinite(value)) || typeof value === 'bigint') {
-      throw invalid(`${name} must be a whole number, not ${value}`);
+      const hint = name === 'lease' && value === Infinity ? '; hint: use noExpiry' : '';
+      throw invalid(`${name} must be a whole number, not ${value}${hint}`);
     }
   }
   return body;

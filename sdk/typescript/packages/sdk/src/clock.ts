@@ -10,6 +10,11 @@ export interface Moment {
 /** Safety margin for different clock rates of two machines: 1% (docs/concepts/time.md). */
 const DRIFT = 0.01;
 
+/** The longest ordinary lease in ms, which is also the longest time for which a response is trusted. */
+export const LEASE_MAX = 86_400_000;
+/** The longest lease in ms with the permission `hold`: 366 days. */
+export const LONG_LEASE_MAX = 366 * LEASE_MAX;
+
 /** Monotonic time in ms. */
 export function monotonic(): number {
   return performance.now();
@@ -21,12 +26,22 @@ export function moment(): Moment {
 
 /**
  * Returns the local deadline of a grant: the time just before its request was sent, plus the wait
- * (`waited`) and the remaining lease (`expiresIn`), both in ms. Subtracts 1% of their sum, because
- * the cluster's clock may run that much faster.
+ * (`waited`) and the remaining lease (`expiresIn`), both in ms. At most 24 h of the lease count,
+ * because the hold-off after a restore covers no more.
  */
 export function deadline(sent: Moment, waited: number, expiresIn: number): Moment {
-  const span = (waited + expiresIn) * (1 - DRIFT);
-  return { monotonic: sent.monotonic + span, wall: sent.wall + span };
+  return after(sent, waited + Math.min(expiresIn, LEASE_MAX));
+}
+
+/** Returns the earliest moment at which `ms` have passed on the cluster's clock, which may run 1% faster. */
+export function after(start: Moment, ms: number): Moment {
+  const span = ms * (1 - DRIFT);
+  return { monotonic: start.monotonic + span, wall: start.wall + span };
+}
+
+/** Returns the earlier of two moments on each clock. */
+export function earlier(a: Moment, b: Moment): Moment {
+  return { monotonic: Math.min(a.monotonic, b.monotonic), wall: Math.min(a.wall, b.wall) };
 }
 
 /**

@@ -25,7 +25,20 @@ export type Locks =
  */
 export type Keys = string | readonly string[];
 
-type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys'>>;
+/** A pool, of which a call acquires any one free member. The lock's `key` is that member. */
+export interface Pool {
+  /**
+   * The members: 1 to 64 keys with at most 4,096 bytes in all; duplicates are ignored. Cannot be combined
+   * with `limit`, `permits` or shared mode.
+   */
+  readonly anyOf: readonly string[];
+  readonly key?: undefined;
+  readonly keys?: undefined;
+}
+
+type Target = (Locks & { readonly anyOf?: undefined }) | Pool;
+
+type Without<T, K extends string> = Loose<Omit<T, K | 'key' | 'keys' | 'anyOf' | 'wait'>>;
 
 /** The time to wait for a lock that is held. */
 interface Waiting {
@@ -38,10 +51,10 @@ interface Waiting {
 }
 
 /** Options of {@link Evermind.acquire}. Times are in ms. Omitted fields use server defaults. */
-export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & Waiting & CallOptions & Locks;
+export type AcquireOptions = Without<Schemas['AcquireRequest'], never> & Waiting & CallOptions & Target;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}. */
-export type LockOptions = LockTerms & Locks;
+export type LockOptions = LockTerms & Target;
 
 /** Options of {@link Evermind.lock} and {@link Evermind.withLock}, except for the keys. */
 export interface LockTerms
@@ -57,17 +70,34 @@ export interface LockTerms
    * Pass the same `maxHold` and `lockDelay` as the holder did, or the call fails with `uuid_in_use`.
    */
   readonly adopt?: boolean | undefined;
+  /**
+   * The time in ms after the grant for which no client can acquire the lock, even if it is released
+   * earlier, so that a short cron job does not run twice. No call waits for it. At most `lease`, whose
+   * default it raises.
+   */
+  readonly minHold?: number | undefined;
 }
 
 /** Options of {@link Session.lock} and {@link Session.withLock}. The session replaces the lease. */
-export type SessionLockTerms = Omit<LockTerms, 'lease'>;
+export type SessionLockTerms = Omit<LockTerms, 'lease' | 'noExpiry' | 'hold'>;
+
+/** The result of the work under a lock, which a release records in the lock's history. */
+export interface JobOutcome {
+  readonly outcome?: 'success' | 'failure' | null | undefined;
+  /**
+   * A text for readers of the history, without secrets. Ignored without `outcome`. It is cut to 256
+   * bytes, and control characters become spaces.
+   */
+  readonly outcomeMessage?: string | null | undefined;
+}
 
 /** Options of {@link Lock.release}. */
-export interface ReleaseTerms {
+export interface ReleaseTerms extends JobOutcome {
   /**
    * The time in ms for which no client can acquire the lock after the release, for example so that a
    * short cron job does not run twice. It ends early with the remaining lease, which is usually two
    * thirds of `lease` or more, or with the session. The call does not wait. 0 or less has no effect.
+   * Default: the rest of the lock's `minHold`.
    */
   readonly after?: number | undefined;
 }
@@ -76,7 +106,10 @@ export interface ReleaseTerms {
 export type ExtendOptions = Without<Schemas['ExtendRequest'], never> & CallOptions & Locks;
 
 /** Options of {@link Evermind.release}. To release a multi-key grant, any one key is enough. */
-export type ReleaseOptions = Without<Schemas['ReleaseRequest'], never> & CallOptions & Locks;
+export type ReleaseOptions = Without<Schemas['ReleaseRequest'], keyof JobOutcome> &
+  JobOutcome &
+  CallOptions &
+  Locks;
 
 /** Options of {@link Evermind.getLock}. */
 export interface GetLockOptions extends CallOptions {
@@ -122,7 +155,8 @@ export interface Reliance {
   /**
    * Returns the time in ms for which the lock is guaranteed to be held; negative after the
    * deadline. The deadline is the time just before the request was sent + `waited` + `expiresIn`,
-   * less 1% for clock drift, on the monotonic or the wall clock, whichever reaches it first.
+   * less 1% for clock drift, on the monotonic or the wall clock, whichever reaches it first. At most
+   * 24 h of `expiresIn` count.
    *
    * Reads the clocks on each call, and is not part of the JSON. If only the wall clock has passed
    * the deadline, the lock may still be held: `withLock` and `lock` then check with the cluster.
@@ -210,5 +244,7 @@ export interface SessionOptions
   /** Time in ms after which the session expires without a keep-alive: 1,000 to 86,400,000. Default: 15,000. */
   readonly ttl?: number | undefined;
 }
+/** The holds and the leases above 24 h that outlast a deleted API key. */
+export type DeletedApiKey = Schemas['DeletedApiKey'];
 /** A new API key. */
 export type ApiKeyResponse = Schemas['ApiKeyResponse'];

@@ -11,6 +11,7 @@ import type {
   LockEvent,
   LockOptions,
   LockTerms,
+  Pool,
   SessionOptions,
   WatchOptions,
 } from './contract.js';
@@ -55,7 +56,7 @@ export class Evermind extends Requests {
   /**
    * Runs `routine` while holding the lock, and resolves to its result. The lease is extended for as long as
    * it runs, and the lock is always released at the end. If the lock is held, the call waits for 5 s,
-   * or for the option `wait`.
+   * or for the option `wait`. The lock's history records whether `routine` has thrown, and the error's name.
    *
    * The routine must stop when its `signal` is aborted: the lock is lost or about to expire, or the caller's
    * own signal was aborted. This client cannot stop the routine, and waits for it to return. Pass the
@@ -75,7 +76,7 @@ export class Evermind extends Requests {
    * @throws the routine's own error; {@link LockLostError} if the lock was lost, even if `routine` returned;
    * the errors of {@link Evermind.acquire}, in which case `routine` did not run.
    */
-  withLock<T>(key: Keys, options: LockTerms, routine: Routine<T>): Promise<T>;
+  withLock<T>(key: Keys | Pool, options: LockTerms, routine: Routine<T>): Promise<T>;
   withLock<T>(key: Keys | LockOptions, second: LockTerms | Routine<T>, third?: Routine<T>): Promise<T> {
     return withLock(this.#core, LEASE, key, second, third);
   }
@@ -86,8 +87,8 @@ export class Evermind extends Requests {
    *
    * @throws the errors of {@link Evermind.acquire}; the signal's reason after an abort.
    */
-  lock(key: Keys, options?: LockTerms): Promise<Lock>;
-  /** Acquires the lock `options.key` or all of `options.keys`, and extends the lease until the release. */
+  lock(key: Keys | Pool, options?: LockTerms): Promise<Lock>;
+  /** Acquires `key`, all of `keys` or one of `anyOf`, and extends the lease until the release. */
   lock(options: LockOptions): Promise<Lock>;
   async lock(key: Keys | LockOptions, options?: LockTerms): Promise<Lock> {
     return new Lock(await take(this.#core, LEASE, key, options));
@@ -99,7 +100,7 @@ export class Evermind extends Requests {
    *
    * @throws the other errors of {@link Evermind.acquire}. An outage is an error, never null.
    */
-  async tryLock(key: Keys, options?: Omit<LockTerms, `retry${string}`>): Promise<Lock | null> {
+  async tryLock(key: Keys | Pool, options?: Omit<LockTerms, `retry${string}`>): Promise<Lock | null> {
     try {
       return await this.lock(key, { ...options, wait: options?.wait ?? 0 });
     } catch (error) {
@@ -122,7 +123,8 @@ export class Evermind extends Requests {
     const core = this.#core;
     const routine = checkRoutine(typeof second === 'function' ? second : third);
     const { value, ...options }: ElectOptions = typeof second === 'function' ? {} : second;
-    const terms = { ...options, owner: value, wait: Infinity };
+    // The metadata tells a standby from a stuck job.
+    const terms = { metadata: { election: true }, ...options, owner: value, wait: Infinity };
     return hold(core, await core.persist(options.signal, () => take(core, CANDIDATE, name, terms)), routine);
   }
 

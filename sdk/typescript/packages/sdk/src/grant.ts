@@ -2,18 +2,20 @@ import type { ClockWatch } from './client/clock-watch.js';
 import { warn } from './client/environment.js';
 import type { TelemetryEvent, Trouble } from './client/options.js';
 import type { ReleaseOutcome, Releases } from './client/releases.js';
-import type { AcquireResponse, ReleaseTerms, Reliance } from './contract.js';
+import { LEASE_MAX, LONG_LEASE_MAX, monotonic } from './clock.js';
+import type { AcquireResponse, JobOutcome, ReleaseTerms, Reliance } from './contract.js';
 import { LockLostError, LockNotFoundError, NotOwnerError } from './errors.js';
 import type { Reply } from './http/exchange.js';
 import type { Transport } from './http/transport.js';
+import { SUCCESS, cleanMessage, failureOf } from './outcome.js';
 import { onAbort } from './timers.js';
 
-/** The longest `after` of a release that the server allows, in ms. */
-const AFTER_MAX = 86_400_000;
+/** A lease below this many ms was probably meant as seconds. */
+const LEASE_SHORT = 1_000;
 
 /** A held lock, as passed to the routine of {@link Evermind.withLock}. */
 export interface HeldLock extends Reliance {
-  /** The lock's key, without the client's prefix. With several keys, the first in byte order. */
+  /** The lock's key, without the client's prefix: a pool's member, or the first of several keys in byte order. */
   readonly key: string;
   /** The keys of all locks in this grant, without the client's prefix. */
   readonly keys: readonly string[];
@@ -50,6 +52,7 @@ export interface Terms {
   /** True if the uuid was generated for this lock, so that no other grant has it. */
   readonly ours: boolean;
   readonly signal: AbortSignal | null | undefined;
+  readonly minHold: number | undefined;
 }
 
 /** The part of the client that its grants use. */
@@ -72,6 +75,10 @@ export abstract class Grant implements HeldLock {
   readonly fencingToken: number;
   readonly fenceFrom: number;
   abstract readonly remaining: () => number;
+  /** @internal The lease in ms. */
+  protected lease: number;
+  /** The monotonic time in ms until which the lock stays closed after its release. */
+  readonly #closedUntil: number;
   readonly #owner: GrantOwner;
   readonly #terms: Terms;
   readonly #session: AbortSignal | undefined;
@@ -82,12 +89,14 @@ export abstract class Grant implements HeldLock {
 
   /** @internal */
   constructor(owner: GrantOwner, reply: Reply, terms: Terms, session?: AbortSignal) {
-    const { config, fencingToken, fenceFrom } = reply.body as AcquireResponse;
+    const { config, fencingToken, fenceFrom, expiresIn } = reply.body as AcquireResponse;
     this.key = config.key;
     this.keys = config.keys ?? [this.key];
     this.uuid = config.uuid;
     this.fencingToken = fencingToken;
     this.fenceFrom = fenceFrom ?? (config.limit ? 0 : fencingToken);
+    this.lease = config.lease ?? expiresIn;
+    this.#closedUntil = terms.minHold ? reply.received.monotonic + terms.minHold : -Infinity;
     this.#owner = owner;
     this.#terms = terms;
     this.#session = session;
@@ -105,13 +114,13 @@ export abstract class Grant implements HeldLock {
 
   /** Implements {@link Lock.release}. */
   release(terms?: ReleaseTerms): Promise<boolean> {
-    return (this.#released ??= this.#release(false, terms?.after));
+    return (this.#released ??= this.#release(false, terms ?? {}));
   }
 
   /** @internal Releases the lock at the end of its scope, for which the leader's acceptance is enough. */
-  dispose(): Promise<boolean> {
+  dispose(outcome: JobOutcome = {}): Promise<boolean> {
     // A late repetition could end the next grant of the caller's own uuid.
-    return (this.#released ??= this.#release(this.#owner.asyncRelease && this.#terms.ours));
+    return (this.#released ??= this.#release(this.#owner.asyncRelease && this.#terms.ours, outcome));
   }
 
   /**
@@ -123,7 +132,10 @@ export abstract class Grant implements HeldLock {
     if (!this.#lost) {
       const { key } = this;
       const late = this.#session ? 'its session was not kept alive in time' : 'it was not extended in time';
-      const message = `the lock ${JSON.stringify(key)} was lost: ${cause instanceof Error ? cause.message : late}`;
+      let message = `the lock ${JSON.stringify(key)} was lost: ${cause instanceof Error ? cause.message : late}`;
+      if (!this.#session && this.lease < LEASE_SHORT) {
+        message += `; hint: its lease is only ${this.lease} ms, and the default is 10000 ms`;
+      }
       this.#lost = new LockLostError(message, { code: 'lock_lost', cause, key });
       this.#finish();
       this.#routine.abort(this.#lost);
@@ -150,14 +162,15 @@ export abstract class Grant implements HeldLock {
     return (this.#lost ?? this.#released) !== undefined;
   }
 
-  async #release(isAsync: boolean, after?: number): Promise<boolean> {
+  async #release(isAsync: boolean, terms: ReleaseTerms): Promise<boolean> {
     // After a pause of the process this may run before the timer.
     this.check();
     const doubted = this.remaining() <= 0;
     this.#finish();
     // The caller may have reacquired the lock under its own uuid. Do not release that grant.
     if (this.#lost && (!this.#terms.ours || this.#session?.aborted)) throw this.#lost;
-    const outcome = await this.#sendRelease(isAsync && !doubted, after);
+    if (this.#lost && terms === SUCCESS) terms = failureOf(this.#lost);
+    const outcome = await this.#sendRelease(isAsync && !doubted, terms);
     // `softened` means that an earlier attempt probably released the lock. It does not prove that
     // the lock was held until then.
     const error = outcome.softened && !doubted ? undefined : outcome.error;
@@ -173,15 +186,17 @@ export abstract class Grant implements HeldLock {
     warn(`the release of the lock ${JSON.stringify(this.key)} ${outcome}: ${error.message}`);
   }
 
-  #sendRelease(isAsync: boolean, delay = 0): Promise<ReleaseOutcome> {
+  #sendRelease(isAsync: boolean, terms: ReleaseTerms): Promise<ReleaseOutcome> {
     const { key, uuid } = this;
     const { prefix, releases, onEvent } = this.#owner;
-    // A value that the server rejects would leave the lock held.
-    const after = delay > 0 ? Math.min(Math.ceil(delay), AFTER_MAX) : undefined;
+    const delay = terms.after ?? this.#closedUntil - monotonic();
+    // A value that the server rejects would leave the lock held. An older node allows only 24 h.
+    const afterMax = this.lease > LEASE_MAX ? LONG_LEASE_MAX : LEASE_MAX;
+    const after = delay > 0 ? Math.min(Math.ceil(delay), afterMax) : undefined;
     const keys = this.keys.map((each) => prefix + each);
     return releases.send({
       path: '/lock/release',
-      body: { key: prefix + key, uuid, after },
+      body: { key: prefix + key, uuid, after, outcome: terms.outcome, outcomeMessage: cleanMessage(terms) },
       until: this.expiresBy(),
       session: this.#session,
       isForeground: !this.#terms.ours,

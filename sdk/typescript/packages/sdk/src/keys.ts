@@ -1,4 +1,4 @@
-import type { ApiKeyResponse, CallOptions } from './contract.js';
+import type { ApiKeyResponse, CallOptions, DeletedApiKey } from './contract.js';
 import { type EvermindError, isNothingDone, OutcomeUnknownError, UnavailableError } from './errors.js';
 import { wasNeverSent } from './http/exchange.js';
 import type { ConnectionOptions } from './http/options.js';
@@ -22,10 +22,10 @@ export interface ApiKeyTerms {
   /** Restricts the API key to locks whose keys start with this prefix. */
   readonly prefix?: string | undefined;
   /**
-   * The permissions: `acquire` (includes extend and release), `read`, and `force` (act on the locks of
-   * other clients). Default: `acquire` and `read`.
+   * The permissions: `acquire` (includes extend and release), `read`, `force` (act on the locks of
+   * other clients), and `hold` (holds, and leases above 24 h). Default: `acquire` and `read`.
    */
-  readonly permissions?: readonly ('acquire' | 'read' | 'force')[] | undefined;
+  readonly permissions?: readonly ('acquire' | 'read' | 'force' | 'hold')[] | undefined;
 }
 
 /**
@@ -64,8 +64,13 @@ function unknown(cause: EvermindError): OutcomeUnknownError {
   return new OutcomeUnknownError(message, { code: 'outcome_unknown', cause });
 }
 
-/** Deletes an API key of the licence. Throws `api_key_not_found` if the licence has no such key. */
-export async function deleteApiKey(options: ApiKeyOptions & { readonly apiKey: string }): Promise<void> {
+/**
+ * Deletes an API key of the licence. Resolves to its long locks, which stay held, or to undefined if it has
+ * none. Throws `api_key_not_found` if the licence has no such key.
+ */
+export async function deleteApiKey(
+  options: ApiKeyOptions & { readonly apiKey: string },
+): Promise<DeletedApiKey | undefined> {
   const { licenceKey, apiKey, signal } = options;
   const transport = new Transport(options);
   const reply = await transport.call({
@@ -75,4 +80,5 @@ export async function deleteApiKey(options: ApiKeyOptions & { readonly apiKey: s
     signal,
   });
   if (reply.error) throw reply.error;
+  return reply.body as DeletedApiKey | undefined;
 }

@@ -1,12 +1,24 @@
-import { type Moment, deadline, left, monotonic } from './clock.js';
+import {
+  LEASE_MAX,
+  LONG_LEASE_MAX,
+  type Moment,
+  after,
+  deadline,
+  earlier,
+  left,
+  moment,
+  monotonic,
+} from './clock.js';
 import type { AcquireResponse, ExtendResponse } from './contract.js';
 import { Grant, type GrantOwner, type Terms, isOver } from './grant.js';
 import { type Reply, hasNumbers, notUnderstood } from './http/exchange.js';
 import { renewalHedge } from './http/timing.js';
 import { later } from './timers.js';
 
-/** The maximum remaining lease to extend to, in ms: 1 min below the server's limit of 24 h. */
-const FILL_MAX = 86_340_000;
+/** An extension stays this many ms below the server's limit on the remaining lease. */
+const FILL_MARGIN = 60_000;
+/** The interval in ms between two confirmations of a lease above 24 h. */
+const CONFIRM_EVERY = 60_000;
 /** Delay after an extension that failed for a reason other than the network, in ms. */
 const EXTEND_AGAIN = 500;
 /** The minimum interval between two extensions, in ms. */
@@ -24,11 +36,13 @@ const DOUBT_HEDGE = 250;
 /** A lock whose lease is extended until it is released. */
 export class LeasedGrant extends Grant {
   readonly #owner: GrantOwner;
-  /** The lease in ms. */
-  readonly #lease: number;
   /** Cancels the extensions in progress. Created by the first, because an abort is expensive. */
   #over: AbortController | undefined;
   #deadline!: Moment;
+  /** The earliest end of the lease. Unlike the deadline, it may be more than 24 h away. */
+  #end!: Moment;
+  /** The shortest lease in ms that a plain extend may set at any time. */
+  #shortened = Infinity;
   /** The estimated end of the lease (monotonic). It determines the next extension, never the deadline. */
   #expiry = Infinity;
   #extending: Promise<void> | undefined;
@@ -41,9 +55,9 @@ export class LeasedGrant extends Grant {
   /** @internal */
   constructor(owner: GrantOwner, reply: Reply, terms: Terms) {
     super(owner, reply, terms);
-    const { config, waited, expiresIn } = reply.body as AcquireResponse;
+    const { waited, expiresIn } = reply.body as AcquireResponse;
     this.#owner = owner;
-    this.#lease = config.lease ?? expiresIn;
+    if (expiresIn > LEASE_MAX) this.#extendAgainAt = reply.received.monotonic + CONFIRM_EVERY;
     this.#renew(reply, waited, expiresIn);
   }
 
@@ -80,6 +94,17 @@ export class LeasedGrant extends Grant {
     if (this.#isPast()) this.lose(this.#trouble);
   }
 
+  /** @internal Relies on at most `lease` ms from now on, because a plain extend is about to set that. */
+  shorten(lease: number): void {
+    this.#shortened = Math.min(this.#shortened, lease);
+    this.lease = Math.min(this.lease, lease);
+    this.#end = earlier(this.#end, after(moment(), lease));
+    this.#deadline = earlier(this.#deadline, this.#end);
+    this.#expiry = Math.min(this.#expiry, monotonic() + lease);
+    this.#extendAgainAt = -Infinity;
+    this.#tick();
+  }
+
   /** @internal */
   protected stop(): void {
     this.#stopTicking?.();
@@ -90,7 +115,7 @@ export class LeasedGrant extends Grant {
   /** @internal */
   protected expiresBy(): number {
     // An extension without a response may have filled the lease.
-    return Math.max(this.#expiry, monotonic() + this.#lease);
+    return Math.max(this.#expiry, monotonic() + this.lease);
   }
 
   #renew({ sent, received }: Reply, waited: number, expiresIn: number): void {
@@ -98,6 +123,8 @@ export class LeasedGrant extends Grant {
     // A response only bounds the end. Counting from its arrival would shorten the next lease by its delay.
     const expected = Math.max(this.#expiry, sent.monotonic + expiresIn);
     this.#expiry = Math.min(expected, received.monotonic + expiresIn);
+    this.#end = after(sent, waited + Math.min(expiresIn, this.#shortened));
+    this.#deadline = earlier(this.#deadline, this.#end);
   }
 
   /** Acts on the current time, and sets the timer for the next renewal or the deadline. */
@@ -117,9 +144,10 @@ export class LeasedGrant extends Grant {
     }
     // Extend when two thirds of the lease remain, which leaves time for two more attempts.
     const now = monotonic();
-    const dueAt = Math.max(now + remaining - (this.#lease * 2) / 3, this.#extendAgainAt);
+    const reserve = this.#isLong() ? Infinity : (this.lease * 2) / 3;
+    const dueAt = Math.max(now + remaining - reserve, this.#extendAgainAt);
     if (dueAt <= now) this.#extending ??= this.#extend();
-    const grid = Math.min(GRID_MAX, this.#lease / 100);
+    const grid = Math.min(GRID_MAX, this.lease / 100);
     const renewAt = this.#extending ? Infinity : Math.ceil(dueAt / grid) * grid;
     const lostAt = this.#doubted === undefined ? now + remaining : this.#doubted + DOUBT_MAX;
     this.#stopTicking = later(
@@ -133,13 +161,20 @@ export class LeasedGrant extends Grant {
     return this.#deadline.monotonic <= monotonic();
   }
 
+  /** Returns true for a lease that is confirmed at fixed intervals, whatever its remaining time is. */
+  #isLong(): boolean {
+    return this.lease > LEASE_MAX;
+  }
+
   async #extend(): Promise<void> {
     // Extend by the time used since the last extension, so that at most one lease remains.
     const unused = Math.max(0, this.#expiry - monotonic());
-    const extendBy = Math.max(1, Math.floor(Math.min(this.#lease, FILL_MAX) - unused));
+    const fillMax = (this.#isLong() ? LONG_LEASE_MAX : LEASE_MAX) - FILL_MARGIN;
+    const extendBy = Math.max(1, Math.floor(Math.min(this.lease, fillMax) - unused));
     // A lease that the cluster does not fill is due again at once.
-    this.#extendAgainAt = monotonic() + Math.min(EXTEND_INTERVAL_MIN, this.#lease / 3);
-    await this.#sendExtend(extendBy, renewalHedge(this.#lease));
+    const interval = this.#isLong() ? CONFIRM_EVERY : Math.min(EXTEND_INTERVAL_MIN, this.lease / 3);
+    this.#extendAgainAt = monotonic() + interval;
+    await this.#sendExtend(extendBy, renewalHedge(this.lease));
     this.#extending = undefined;
     this.#tick();
   }
@@ -148,6 +183,7 @@ export class LeasedGrant extends Grant {
   async #sendExtend(extendBy: number, hedge: number): Promise<void> {
     const { prefix, transport } = this.#owner;
     const { signal } = (this.#over ??= new AbortController());
+    const start = moment();
     try {
       const reply = await transport.call({
         method: 'POST',
@@ -163,6 +199,12 @@ export class LeasedGrant extends Grant {
       const left = (reply.body as { maxHoldLeft?: number } | undefined)?.maxHoldLeft;
       if (left && left < extendBy) {
         await this.#sendExtend(left, hedge);
+        return;
+      }
+      if (left === 0 && this.#isLong()) {
+        // Only a holder gets this refusal, so it confirms a lock that has reached its `maxHold`.
+        this.#deadline = earlier(this.#end, after(start, LEASE_MAX));
+        this.#trouble = reply.error;
         return;
       }
       if (reply.error) throw reply.error;

@@ -1,5 +1,5 @@
 /** The fields of responses that contain lock keys. */
-const KEY_FIELDS = new Set(['key', 'keys', 'lastKey']);
+const KEY_FIELDS = new Set(['key', 'keys', 'anyOf', 'lastKey']);
 
 /** Removes `prefix` from the start of `key`, if it is there. */
 export function withoutPrefix(key: string, prefix: string): string {

@@ -7,6 +7,7 @@ import type {
   AcquireResponse,
   ForceReleasedLock,
   Keys,
+  Pool,
   Reliance,
   SessionLockTerms,
   SessionResponse,
@@ -85,7 +86,7 @@ export class Session implements Reliance {
    *
    * @throws the errors of {@link Evermind.acquire}; {@link LockLostError} if the session has ended.
    */
-  async lock(key: Keys, options?: SessionLockTerms): Promise<SessionLock> {
+  async lock(key: Keys | Pool, options?: SessionLockTerms): Promise<SessionLock> {
     return new Lock(await take(this.#core, this.#keeper(), key, options));
   }
 
@@ -95,10 +96,10 @@ export class Session implements Reliance {
    * @throws the routine's own error; {@link LockLostError} if the lock or the session was lost; the
    * errors of {@link Evermind.acquire}, in which case `routine` did not run.
    */
-  withLock<T>(key: Keys, routine: Routine<T>): Promise<T>;
+  withLock<T>(key: Keys | Pool, routine: Routine<T>): Promise<T>;
   /** Runs `routine` while holding a lock of this session with these options. */
-  withLock<T>(key: Keys, options: SessionLockTerms, routine: Routine<T>): Promise<T>;
-  async withLock<T>(key: Keys, second: SessionLockTerms | Routine<T>, third?: Routine<T>): Promise<T> {
+  withLock<T>(key: Keys | Pool, options: SessionLockTerms, routine: Routine<T>): Promise<T>;
+  async withLock<T>(key: Keys | Pool, second: SessionLockTerms | Routine<T>, third?: Routine<T>): Promise<T> {
     return withLock(this.#core, this.#keeper(), key, second, third);
   }
 

@@ -1,6 +1,6 @@
 import { invalid, sendable } from '../checked.js';
-import { monotonic } from '../clock.js';
-import type { AcquireOptions, CallOptions } from '../contract.js';
+import { LEASE_MAX, LONG_LEASE_MAX, monotonic } from '../clock.js';
+import type { AcquireOptions, AcquireResponse, CallOptions } from '../contract.js';
 import { LockNotAcquiredError, errorOf, isDecision, isUnsure } from '../errors.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
 import type { Affinity } from '../http/operations.js';
@@ -13,34 +13,37 @@ const MULTI_KEY_WINDOW_MAX = 60_000;
 /** The server's default retry count and delay (ms), used to compute an acquire's maximum wait. */
 const RETRY_ATTEMPTS = 10;
 const RETRY_DELAY = 500;
-/** The server's default lease, and its longest lease or session `ttl`, in ms. */
-const LEASE = 10_000;
-const LEASE_MAX = 86_400_000;
+/** The server's default lease in ms. */
+export const LEASE = 10_000;
 
 /** The keys of a request body. */
 interface Keyed {
   key?: string | undefined;
   keys?: readonly string[] | undefined;
+  anyOf?: readonly string[] | undefined;
 }
 
-type Fields = Omit<AcquireOptions, 'signal' | 'wait' | 'key' | 'keys'>;
+type Fields = Omit<AcquireOptions, 'signal' | 'wait' | keyof Keyed>;
 
 /** The body of an acquire. It is a copy of the caller's options, which may be changed. */
 export type AcquireBody = Keyed & { -readonly [K in keyof Fields]: Fields[K] };
 
 /** Returns the key of a request, or the first of its keys. */
-export function firstKey({ key, keys }: Keyed): string {
-  return key ?? keys?.[0] ?? '';
+export function firstKey({ key, keys, anyOf }: Keyed): string {
+  return key ?? (keys ?? anyOf)?.[0] ?? '';
 }
 
 /** Adds the client's prefix to the keys of `body`, removes duplicates, and sends one key as `key`. */
 export function qualify<T extends Keyed>({ prefix }: Core, body: T): T {
-  // The server rejects a key that is not a string.
+  const field = body.keys == null ? 'anyOf' : 'keys';
+  // The server rejects a key that is not a string, and any two of the three fields.
   if (typeof body.key === 'string') body.key = prefix + body.key;
-  else if (Array.isArray(body.keys)) {
-    const keys = [...new Set<string>(body.keys)].map((key) => (typeof key === 'string' ? prefix + key : key));
+  else if (Array.isArray(body[field])) {
+    const keys = [...new Set<string>(body[field])].map((key) =>
+      typeof key === 'string' ? prefix + key : key,
+    );
     if (keys.length === 1) body.key = keys[0];
-    body.keys = keys.length === 1 ? undefined : keys;
+    body[field] = keys.length === 1 ? undefined : keys;
   }
   return body;
 }
@@ -83,9 +86,12 @@ export async function acquire(
   const onLate = () => release?.();
   const start = monotonic();
   let failure: unknown;
+  // One key is enough to release a multi-key grant, or any member of a pool.
+  let key = firstKey(body);
   core.tasks.add();
   try {
-    const keys = Array.isArray(body.keys) ? body.keys : [firstKey(body)];
+    const several = body.keys ?? body.anyOf;
+    const keys: readonly string[] = Array.isArray(several) ? several : [key];
     const reply = await core.releases.accepted.acquire(keys, {
       method: 'POST',
       path: '/lock/acquire',
@@ -99,6 +105,11 @@ export async function acquire(
       signal,
     });
     if (!reply.error && !isGrant(reply)) throw notUnderstood();
+    if (!reply.error && body.anyOf) {
+      const member = core.prefix + (reply.body as AcquireResponse).config.key;
+      if (!keys.includes(member)) throw notUnderstood();
+      key = member;
+    }
     unsure = reply.error && affinity.isInDoubt ? !isDecision(reply.error) : isUnsure(reply.error);
     const result = named(core, reply, body);
     failure = result.error;
@@ -107,12 +118,8 @@ export async function acquire(
     failure = error;
     throw error;
   } finally {
-    // One key is enough to release a multi-key grant.
-    const key = firstKey(body);
     if (ours && unsure && affinity.wasSent) {
       affinity.isCleanUp = true;
-      // The end of another client's session is not known here.
-      const lease = body.session == null ? Math.min(body.lease ?? LEASE, LEASE_MAX) : LEASE_MAX;
       const cleanUp = {
         path: '/lock/release',
         body: { key, uuid: body.uuid },
@@ -120,7 +127,7 @@ export async function acquire(
         affinity,
       };
       release = () =>
-        void core.releases.send({ ...cleanUp, until: session ? Infinity : monotonic() + lease });
+        void core.releases.send({ ...cleanUp, until: session ? Infinity : monotonic() + leaseOf(body) });
       release();
     }
     core.tasks.done();
@@ -141,6 +148,13 @@ export function windowOf({ retryAttempts, retryDelay, retryJitter }: AcquireBody
   return Math.max(0, Math.min((retryAttempts ?? RETRY_ATTEMPTS) * step, WINDOW_MAX) || 0);
 }
 
+/** Returns the time in ms for which the clean-up of an acquire continues. */
+function leaseOf({ session, lease, noExpiry }: AcquireBody): number {
+  // The end of another client's session is not known here.
+  if (session != null) return LEASE_MAX;
+  return noExpiry ? LONG_LEASE_MAX : Math.min(lease ?? LEASE, LONG_LEASE_MAX);
+}
+
 function outcomeOf(failure: unknown, signal: CallOptions['signal']) {
   if (failure === undefined) return 'granted';
   if (signal?.aborted) return 'cancelled';
@@ -148,12 +162,12 @@ function outcomeOf(failure: unknown, signal: CallOptions['signal']) {
 }
 
 /** Adds the lock and its holder to the message of a refusal that concerns the lock. */
-export function named({ prefix }: Core, reply: Reply, { key, keys }: Keyed): Reply {
+export function named({ prefix }: Core, reply: Reply, { key, keys, anyOf }: Keyed): Reply {
   const { error } = reply;
   if (typeof error?.body !== 'object' || !isDecision(error)) return reply;
   const { holder, delay } = error.body;
   key = holder?.key ?? (key && withoutPrefix(key, prefix));
-  let about = `lock ${JSON.stringify(key ?? keys?.map((each) => withoutPrefix(each, prefix)))}`;
+  let about = `lock ${JSON.stringify(key ?? (keys ?? anyOf)?.map((each) => withoutPrefix(each, prefix)))}`;
   if (delay !== undefined) about += `, in its lock delay for ${delay} ms`;
   else if (holder) {
     const owner = holder.owner === undefined ? 'an unnamed client' : JSON.stringify(holder.owner);

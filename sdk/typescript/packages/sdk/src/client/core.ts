@@ -160,9 +160,8 @@ function parseApiKey(text: string, previous = ''): string {
 
 function checkApiKey(apiKey: unknown): string {
   if (typeof apiKey === 'string' && /^[!-~]+$/.test(apiKey)) return apiKey;
-  throw new TypeError(
-    'apiKey is missing, or has characters that are not allowed in an HTTP header: set the option, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE',
-  );
+  const fault = apiKey ? 'has characters that are not allowed in an HTTP header' : 'is missing or empty';
+  throw new TypeError(`apiKey ${fault}: set the option, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE`);
 }
 
 /** Returns the response body, or throws its error unless `softFail` applies. */

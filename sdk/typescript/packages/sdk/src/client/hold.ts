@@ -3,8 +3,9 @@ import { monotonic } from '../clock.js';
 import type { Keys, LockOptions, LockTerms } from '../contract.js';
 import type { Grant, HeldLock, Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
+import { SUCCESS, failureOf } from '../outcome.js';
 import { uuid } from '../uuid.js';
-import { type AcquireBody, acquire, qualify, windowOf } from './acquire.js';
+import { type AcquireBody, LEASE, acquire, qualify, windowOf } from './acquire.js';
 import type { Core } from './core.js';
 import { allowExit, keepRunning } from './keep-running.js';
 
@@ -33,7 +34,8 @@ export async function take(
   options: LockTerms | undefined,
 ): Promise<Grant> {
   const isKeys = typeof target === 'string' || Array.isArray(target);
-  const { signal, wait, adopt, ...fields } = (isKeys ? options : (target as LockTerms)) ?? {};
+  const { signal, wait, adopt, minHold, ...fields } =
+    (isKeys ? options : { ...(target as LockTerms), ...options }) ?? {};
   const body: AcquireBody = fields;
   // As long as the API's default wait, but with fewer retries to charge to the quota.
   if ((wait ?? body.retryAttempts ?? body.retryDelay ?? body.retryJitter) == null) {
@@ -43,6 +45,7 @@ export async function take(
   if (typeof target === 'string') body.key = target;
   else if (isKeys) body.keys = target;
   if (keeper.session !== undefined) body.session = keeper.session;
+  if (minHold !== undefined) cover(body, minHold);
   qualify(core, body);
   const ours = adopt !== true || body.uuid == null;
   if (ours) body.uuid = unique(body.uuid);
@@ -56,17 +59,25 @@ export async function take(
     if (adopted !== undefined) core.adopted.delete(adopted);
     throw error;
   }
-  const lock = keeper.create(core, reply, { ours, signal });
+  const lock = keeper.create(core, reply, { ours, signal, minHold });
   core.holdings.set(lock, { lock, adopted, hasRoutine: false });
   try {
     core.transport.throwIfEnded(signal);
     await lock.begin(start + (wait ?? windowOf(body)) + core.transport.timeout);
     core.transport.throwIfEnded(signal);
   } catch (error) {
-    await lock.release().catch(() => undefined);
+    await lock.release({ after: 0 }).catch(() => undefined);
     throw error;
   }
   return lock;
+}
+
+/** Makes the lease at least `minHold` ms long, because no lock stays closed beyond its lease. */
+function cover(body: AcquireBody, minHold: number): void {
+  if (!(Number.isInteger(minHold) && minHold >= 0 && minHold <= (body.lease ?? Infinity))) {
+    throw invalid('minHold must be a whole number of ms, from 0 to the lease');
+  }
+  if (body.session == null && !body.noExpiry && minHold > LEASE) body.lease ??= minHold;
 }
 
 /** Implements all forms of `withLock`. */
@@ -113,17 +124,22 @@ async function run<T>(core: Core, lock: Grant, routine: Routine<T>): Promise<T> 
   if (!holding) throw lock.signal.reason;
   holding.hasRoutine = true;
   core.tasks.add();
+  let outcome = SUCCESS;
   try {
     return await routine(lock);
+  } catch (error) {
+    outcome = failureOf(error);
+    throw error;
   } finally {
-    lock.dispose().catch(() => undefined);
+    lock.dispose(outcome).catch(() => undefined);
     core.tasks.done();
   }
 }
 
 /** Records that the caller's uuid is in use for these keys, and returns the entry. */
-function reserve(core: Core, { key, keys, uuid }: AcquireBody): string {
-  const entry = JSON.stringify([keys ? [...keys].sort() : key, uuid]);
+function reserve(core: Core, { key, keys, anyOf, uuid }: AcquireBody): string {
+  const several = keys ?? anyOf;
+  const entry = JSON.stringify([several ? [...several].sort() : key, uuid]);
   if (core.adopted.has(entry)) {
     throw invalid('this client already uses this uuid for this key: a uuid identifies one holder');
   }

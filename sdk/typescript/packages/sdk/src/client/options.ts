@@ -40,7 +40,7 @@ export interface EvermindOptions extends ConnectionOptions {
   readonly traceparent?: (() => string | undefined) | undefined;
 }
 
-/** An event for {@link EvermindOptions.onEvent}. Of several keys, `key` is the first. */
+/** An event for {@link EvermindOptions.onEvent}. Of several keys, `key` is the first, or a pool's granted member. */
 export type TelemetryEvent =
   | Trouble
   | {

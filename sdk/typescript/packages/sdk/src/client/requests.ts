@@ -25,6 +25,8 @@ import type {
 } from '../contract.js';
 import { LockNotFoundError } from '../errors.js';
 import { type Reply, hasNumbers, notUnderstood } from '../http/exchange.js';
+import { LeasedGrant } from '../lock.js';
+import { cleanMessage } from '../outcome.js';
 import { uuid } from '../uuid.js';
 import { type AcquireBody, acquire, firstKey, named, qualify } from './acquire.js';
 import { type Core, bodyOf } from './core.js';
@@ -66,7 +68,11 @@ export class Requests {
   }
 
   /**
-   * Adds `extendBy` ms to the remaining lease, which may not exceed 24 h.
+   * Adds `extendBy` ms to the remaining lease, sets it to `lease` ms, or removes the expiry with
+   * `noExpiry`. More than 24 h, up to 366 days, requires the permission `hold`.
+   *
+   * A shorter `lease` can take effect even if the call fails, so it overrides the `remaining()` of earlier
+   * responses at once. A lock that this client renews continues with the shorter lease.
    *
    * @throws {@link LockNotFoundError} if the lock is free; {@link NotOwnerError} if `uuid` does not
    * hold it. With `softFail`, these failures are returned instead.
@@ -74,6 +80,12 @@ export class Requests {
   extend(options: ExtendOptions & Hard): Promise<ExtendResponse>;
   extend(options: ExtendOptions): Promise<ExtendResponse | ExtendFailure>;
   async extend({ signal, ...body }: ExtendOptions): Promise<ExtendResponse | ExtendFailure> {
+    if (body.lease != null && body.lease >= 1) {
+      for (const lock of this.#core.holdings.keys()) {
+        const isTarget = lock.uuid === body.uuid && lock.keys.includes(firstKey(body));
+        if (isTarget && lock instanceof LeasedGrant) lock.shorten(body.lease);
+      }
+    }
     const reply = await this.#operate('/lock/extend', body, signal);
     if (!reply.error && !hasNumbers(reply, 'expiresIn')) throw notUnderstood();
     return withRemaining(reply) as ExtendResponse;
@@ -91,6 +103,7 @@ export class Requests {
   release(options: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure>;
   async release({ signal, ...body }: ReleaseOptions): Promise<ReleaseResponse | ReleaseFailure> {
     const key = firstKey(body);
+    body.outcomeMessage = cleanMessage(body);
     const reply = await this.#operate('/lock/release', body, signal).catch((error: unknown) => {
       this.#core.onEvent?.({ type: 'release', key, error });
       throw error;

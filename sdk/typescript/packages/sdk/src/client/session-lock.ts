@@ -1,4 +1,4 @@
-import { type Moment, deadline, left } from '../clock.js';
+import { type Moment, after, deadline, left } from '../clock.js';
 import type { AcquireResponse, Reliance } from '../contract.js';
 import { Grant, type Terms } from '../grant.js';
 import type { Reply } from '../http/exchange.js';
@@ -24,10 +24,10 @@ export interface SessionGrant extends Reliance {
 export function maxHoldEnd({ sent, body }: Reply, notBefore: Moment | undefined): Moment | undefined {
   const { config, waited, expiresIn } = body as AcquireResponse;
   if (config.maxHold === undefined) return undefined;
-  if (waited > 0) return deadline(sent, waited, config.maxHold);
+  if (waited > 0) return after(sent, waited + config.maxHold);
   // An earlier request may have got the grant. `expiresIn` never reaches beyond `maxHold`.
   const confirmed = deadline(sent, 0, expiresIn);
-  const counted = notBefore && deadline(notBefore, 0, config.maxHold);
+  const counted = notBefore && after(notBefore, config.maxHold);
   return counted && counted.monotonic > confirmed.monotonic ? counted : confirmed;
 }
 

@@ -31,11 +31,11 @@ export interface Runner {
  * call claims a slot only for a single request.
  */
 export async function runWaiting(runner: Runner, call: Call): Promise<Reply> {
-  const { key, keys } = (call.body ?? {}) as { key?: unknown; keys?: unknown };
+  const { key, keys, anyOf } = (call.body ?? {}) as Record<string, unknown>;
   const end = monotonic() + (call.window ?? 0);
   const waits = (slots ??= new Slots(slotCount()));
   let slot: Slot | undefined;
-  const claim = () => (slot ??= waits.claim(runner.tenant + String(keys ?? key))).granted;
+  const claim = () => (slot ??= waits.claim(runner.tenant + String(anyOf ?? keys ?? key))).granted;
   try {
     const reply = await runner.start(call, claim);
     return slot && isQueued(reply) ? await acquireWithoutSlot(runner, call, slot, end) : reply;

@@ -1,0 +1,50 @@
+import { expect, test, vi } from 'vitest';
+
+import { type Asked, after, faked, healthy } from '../harness/faked.ts';
+
+const MINUTE = 60_000;
+const DAY = 86_400_000;
+const YEAR = 366 * DAY;
+
+const lasting = (expiresIn: number) => (asked: Asked) => ({ ...healthy(asked), expiresIn, fencingToken: 7 });
+
+test.for([{ lease: DAY + 1 }, { lease: 2 ** 31 + 9 }, { lease: 2 ** 32 + 9 }, { noExpiry: true }])(
+  '%j is confirmed every minute, and trusted for a day',
+  async (terms) => {
+    const { evermind, sent } = faked(lasting(terms.lease ?? YEAR));
+    const lock = await evermind.lock('k', terms);
+    expect(lock.remaining()).toBeCloseTo(0.99 * DAY);
+    await vi.advanceTimersByTimeAsync(5.5 * MINUTE);
+    expect(sent('/lock/extend')).toHaveLength(5);
+    expect(lock.remaining()).toBeGreaterThan(0.99 * DAY - MINUTE);
+    await lock.release({ after: 2 * DAY });
+    expect(sent('/lock/release')).toMatchObject([{ after: 2 * DAY }]);
+  },
+);
+
+test('a refusal at maxHold confirms a long lease, but not beyond its end', async () => {
+  const refusal = { status: 409, code: 'max_hold', maxHoldLeft: 0 };
+  const { evermind, sent } = faked((asked) =>
+    asked.path === '/lock/extend' ? refusal : lasting(DAY + 3 * MINUTE)(asked),
+  );
+  const lock = await evermind.lock('k', { lease: DAY + 3 * MINUTE, maxHold: DAY + 3 * MINUTE });
+  await vi.advanceTimersByTimeAsync(5.5 * MINUTE);
+  expect(sent('/lock/extend')).toHaveLength(5);
+  expect(lock.remaining()).toBeCloseTo(0.99 * (DAY + 3 * MINUTE) - 5.5 * MINUTE);
+});
+
+test('a shorter lease counts from the moment of sending, whatever later renewals report', async () => {
+  const { evermind } = faked((asked) => (asked.fields['lease'] === 3_000 ? 'hang' : lasting(YEAR)(asked)));
+  const { key, uuid, remaining } = await evermind.lock('k', { noExpiry: true });
+  const extend = evermind.extend({ key, uuid, lease: 3_000 });
+  expect(remaining()).toBeLessThan(3_000);
+  expect(await after(10_000, extend)).toMatchObject({ code: 'unreachable' });
+  expect(remaining()).toSatisfy((ms: number) => ms > 0 && ms < 3_000);
+});
+
+test('the loss of a very short lease names its unit', async () => {
+  const { evermind } = faked((asked) => (asked.path === '/lock/extend' ? 'hang' : lasting(30)(asked)));
+  const { signal } = await evermind.lock('k', { lease: 30 });
+  await vi.advanceTimersByTimeAsync(30);
+  expect(String(signal.reason)).toContain('its lease is only 30 ms');
+});
