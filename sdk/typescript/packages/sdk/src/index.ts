@@ -61,6 +61,14 @@ export type { HeldLock } from './grant.js';
 export type { Lock, SessionLock } from './handle.js';
 export type { Fetch, FetchInit } from './http/exchange.js';
 export type { ConnectionOptions } from './http/options.js';
+export { RunOnce, type RunOnceOptions } from './integrations/nestjs.js';
+export {
+  runCoordinator,
+  type NodeCronApi,
+  type RunCoordinator,
+  type RunCoordinatorOptions,
+} from './integrations/node-cron.js';
+export { poolFixture, type PoolFixture } from './integrations/playwright.js';
 export { createApiKey, deleteApiKey, type ApiKeyOptions, type ApiKeyTerms } from './keys.js';
 export { openTelemetry, type OpenTelemetryApi } from './open-telemetry.js';
 export type { Session } from './session.js';

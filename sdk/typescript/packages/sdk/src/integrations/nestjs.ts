@@ -1,0 +1,53 @@
+import type { Routine } from '../client/hold.js';
+import type { LockTerms } from '../contract.js';
+import type { Evermind } from '../evermind.js';
+import { runOnce } from './run-once.js';
+
+/** Options of {@link RunOnce}. */
+export interface RunOnceOptions extends Pick<LockTerms, 'lease' | 'maxHold' | 'owner' | 'metadata'> {
+  /**
+   * The time in ms from the start of a run during which no other run starts. Choose at least twice the
+   * largest difference between the clocks, and about half the job's period at most.
+   */
+  readonly minHold: number;
+}
+
+/** The functions that the package `reflect-metadata` adds to `Reflect`. */
+interface Metadata {
+  getOwnMetadataKeys?(target: object): unknown[];
+  getOwnMetadata(key: unknown, target: object): unknown;
+  defineMetadata(key: unknown, value: unknown, target: object): void;
+}
+
+/**
+ * Makes a `@Cron` method of `@nestjs/schedule` run in only one process for each tick. The class needs a
+ * client in its property `evermind`. The method gets the held lock as its only argument, and is skipped
+ * while the lock `key` is held. The lock's history records whether it has thrown.
+ *
+ * The decorated method rejects with the errors of {@link Evermind.withLock}, which NestJS logs.
+ *
+ * @throws TypeError without `minHold`.
+ */
+export function RunOnce(key: string, options: RunOnceOptions) {
+  if (!(options.minHold >= 0)) throw new TypeError('@RunOnce needs minHold, as a number of ms');
+  return <T extends Routine<unknown>>(
+    _prototype: object,
+    name: string | symbol,
+    descriptor: TypedPropertyDescriptor<T>,
+  ): void => {
+    const method = descriptor.value;
+    if (!method) throw new TypeError(`@RunOnce needs a method, which ${String(name)} is not`);
+    async function run(this: { evermind?: Evermind }): Promise<unknown> {
+      if (this.evermind) return runOnce(this.evermind, key, options, (lock) => method?.call(this, lock));
+      throw new TypeError(
+        `@RunOnce on ${String(name)} has no client; hint: inject it with constructor(readonly evermind: Evermind)`,
+      );
+    }
+    // NestJS stores the schedule on the function, so a `@Cron` below this decorator would be lost.
+    const reflect = Reflect as unknown as Metadata;
+    for (const entry of reflect.getOwnMetadataKeys?.(method) ?? []) {
+      reflect.defineMetadata(entry, reflect.getOwnMetadata(entry, method), run);
+    }
+    descriptor.value = run as unknown as T;
+  };
+}

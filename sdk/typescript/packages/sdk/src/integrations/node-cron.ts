@@ -1,0 +1,131 @@
+import type { Evermind } from '../evermind.js';
+import { runOnce } from './run-once.js';
+
+const EVENTS = [
+  'execution:started',
+  'execution:finished',
+  'execution:failed',
+  'task:stopped',
+  'task:destroyed',
+  'task:failed',
+] as const;
+type TaskEvent = (typeof EVENTS)[number];
+
+interface TaskContext {
+  readonly date: Date;
+  readonly error?: Error;
+  readonly execution?: { readonly error?: Error };
+}
+
+interface Task {
+  readonly name?: string;
+  /** Not public, but the only sign that a stop has cancelled an execution during its `maxRandomDelay`. */
+  readonly hasActiveRuns?: () => boolean;
+  /** The same for a background task. */
+  readonly executing?: boolean;
+  on(event: TaskEvent, listener: (context: TaskContext) => void): void;
+  off(event: TaskEvent, listener: (context: TaskContext) => void): void;
+}
+
+/** The part of the package `node-cron` that {@link runCoordinator} uses. */
+export interface NodeCronApi {
+  getTasks(): ReadonlyMap<string, Task>;
+}
+
+/** Options of {@link runCoordinator}. */
+export interface RunCoordinatorOptions {
+  /** True to skip a tick while any process still runs an earlier tick of the task. Default: false. */
+  readonly noOverlap?: boolean | undefined;
+}
+
+/** The `RunCoordinator` of node-cron. */
+export interface RunCoordinator {
+  shouldRun(key: string, ttlMs: number): Promise<boolean>;
+  onComplete(key: string): Promise<void>;
+}
+
+/**
+ * Creates a coordinator for node-cron 4.6 or later, so that each tick of a `distributed` task runs in only
+ * one process: `cron.setRunCoordinator(runCoordinator(evermind, cron))`.
+ *
+ * A run holds two locks. `NAME:TIME` stays closed for the task's `distributedLease` (30 s by default),
+ * which must be at least twice the largest difference between the clocks. `NAME` has the history of all
+ * runs, with their outcomes. If the cluster is unavailable, node-cron logs the error and skips the tick.
+ */
+export function runCoordinator(
+  evermind: Evermind,
+  cron: NodeCronApi,
+  { noOverlap }: RunCoordinatorOptions = {},
+): RunCoordinator {
+  const releases = new Map<string, Promise<unknown>>();
+  return {
+    shouldRun: (key, minHold) =>
+      new Promise((resolve, reject) => {
+        const [, name = key, time = ''] = /^(.*):(\d{4}-[\d-]+T[\d:.]+Z)$/s.exec(key) ?? [];
+        const task = [...cron.getTasks().values()].find((each) => each.name === name);
+        if (!task) throw new TypeError(`node-cron has no task with the name ${JSON.stringify(name)}`);
+        const execution = new Execution(task, Date.parse(time));
+        const run = () => {
+          releases.set(key, released);
+          resolve(!execution.hasEnded);
+          return execution.result;
+        };
+        const released: Promise<unknown> = runOnce(evermind, key, { minHold }, () =>
+          runOnce(evermind, name, { mode: noOverlap ? 'exclusive' : 'shared' }, run),
+        )
+          // Once the run has begun, node-cron reports its error, and the client reports a loss.
+          .catch(reject)
+          .finally(() => {
+            resolve(false);
+            releases.delete(key);
+            execution.stopListening();
+          });
+      }),
+    async onComplete(key) {
+      await releases.get(key);
+    },
+  };
+}
+
+/** Follows one tick through the task's events: `onComplete` has no outcome, and misses a crash or a stop. */
+class Execution {
+  hasEnded = false;
+  readonly result: Promise<void>;
+  readonly #task: Task;
+  readonly #time: number;
+  readonly #listeners = EVENTS.map((event) => [event, this.#onEvent.bind(this, event)] as const);
+  #hasStarted = false;
+  #resolve!: () => void;
+  #reject!: (reason: unknown) => void;
+
+  constructor(task: Task, time: number) {
+    this.#task = task;
+    this.#time = time;
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    // Only the process with the lock awaits it.
+    this.result.catch(() => undefined);
+    for (const entry of this.#listeners) task.on(...entry);
+  }
+
+  stopListening(): void {
+    for (const entry of this.#listeners) this.#task.off(...entry);
+  }
+
+  #isRunning(): boolean {
+    return this.#hasStarted && (this.#task.hasActiveRuns?.() ?? this.#task.executing ?? true);
+  }
+
+  #onEvent(event: TaskEvent, { date, error, execution }: TaskContext): void {
+    if (event.startsWith('execution:') && date.getTime() !== this.#time) return;
+    if (event === 'execution:started') this.#hasStarted = true;
+    else if (event === 'execution:finished') this.#resolve();
+    // A stopped task finishes the executions that have started.
+    else if (event.endsWith(':failed') || !this.#isRunning()) {
+      this.hasEnded = true;
+      this.#reject(execution?.error ?? error);
+    }
+  }
+}

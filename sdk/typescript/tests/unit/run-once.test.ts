@@ -1,0 +1,52 @@
+import { expect, test, vi } from 'vitest';
+
+import { type Evermind, LockNotAcquiredError, RunOnce } from '@evermind-sh/sdk';
+
+import { type Asked, after, faked, healthy } from '../harness/faked.ts';
+
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+const granting = (asked: Asked) => ({ ...healthy(asked), expiresIn: 60_000 });
+
+/** Calls `method` as a decorated method. */
+function tick(evermind: Evermind, minHold: number, method: () => Promise<unknown>): Promise<unknown> {
+  const descriptor = { value: method };
+  RunOnce('job', { minHold })({}, 'run', descriptor);
+  return descriptor.value.call({ evermind });
+}
+
+test('a run keeps its lock closed for the rest of minHold', async () => {
+  const { evermind, sent } = faked(granting);
+  await after(
+    1_000,
+    tick(evermind, 60_000, () => pause(1_000)),
+  );
+  expect(sent('/lock/acquire')).toMatchObject([{ lease: 60_000, retryAttempts: 0 }]);
+  expect(sent('/lock/release')).toMatchObject([{ after: 59_000, outcome: 'success' }]);
+  await expect(evermind.lock('k', { minHold: 2_000, lease: 1_000 })).rejects.toThrow(/^minHold must/);
+});
+
+test('a run is skipped while its lock is held', async () => {
+  const { evermind } = faked(() => ({ status: 423, code: 'lock_held' }));
+  expect(await tick(evermind, 1_000, () => Promise.resolve('ran'))).toBeUndefined();
+});
+
+test('a late grant starts no run, and does not block the next tick', async () => {
+  const { evermind, sent } = faked((asked) => pause(600).then(() => granting(asked)));
+  const method = vi.fn();
+  expect(await after(2_000, tick(evermind, 1_000, method))).toMatchObject({ name: 'UnavailableError' });
+  expect(method).not.toHaveBeenCalled();
+  expect(Object.keys(sent('/lock/release')[0] ?? {})).toEqual(['key', 'uuid']);
+});
+
+test.for([
+  [new LockNotAcquiredError('secret', { code: 'lock_held' }), 'LockNotAcquiredError'],
+  [new (class Unnamed extends Error {})('secret'), 'Unnamed'],
+  [{ name: 'secret' }, 'Object'],
+  ['secret', 'String'],
+  [null, undefined],
+])('a run that throws %s fails with the message %s', async ([error, message]) => {
+  const { evermind, sent } = faked(granting);
+  await expect(tick(evermind, 0, vi.fn().mockRejectedValue(error))).rejects.toBe(error);
+  const [{ outcome, outcomeMessage } = {}] = sent('/lock/release');
+  expect([outcome, outcomeMessage]).toEqual(['failure', message]);
+});
