@@ -517,10 +517,9 @@ export interface paths {
         };
         /**
          * Read the recent grants and waits of a lock or a prefix
-         * @description Each node keeps the history of the whole cluster in memory, back to the node's start at most.
-         *     `completeSinceMs` reports how far back it reaches. A node keeps up to 1,000 ended records per
-         *     lock, 16 MiB per tenant and 32 MiB in total. Metadata, extends, and acquires that were refused
-         *     without a wait are not recorded.
+         * @description Every node stores the same history: up to 90 days, 1,000 ended records per lock, 16 MiB per
+         *     tenant and 32 MiB in total. `completeSinceMs` reports how far back it reaches. Extends are not
+         *     recorded, and acquires that were refused without a wait are only counted.
          */
         get: operations["getHistory"];
         put?: never;
@@ -2021,6 +2020,8 @@ export interface components {
              *     applied that entry.
              */
             clusterMs: number;
+            /** @description The node's wall-clock time, in RFC 3339 format. Release 0.2.0 omits it. */
+            now?: string;
             /**
              * Format: int64
              * @description The cluster time in ms from which the history is complete: every request that was queued,
@@ -2070,6 +2071,8 @@ export interface components {
              *     `completeSinceMs`.
              */
             ticket?: number;
+            /** @description True if the request was for a hold. */
+            hold?: boolean;
             /** @description The wall-clock time of the record's earliest cluster time, in RFC 3339 format. */
             startedAt: string;
             /**
@@ -2090,10 +2093,20 @@ export interface components {
             downgradedMs?: number;
             /**
              * Format: int64
+             * @description The time of a release with `after`. The work had finished then, but the lock stayed taken
+             *     until `endedMs`.
+             */
+            releasedMs?: number;
+            /** @description The wall-clock time of `releasedMs`, in RFC 3339 format. */
+            releasedAt?: string;
+            /**
+             * Format: int64
              * @description The time at which the grant ended, or the wait ended without a grant. Absent while the
              *     request holds the lock or waits for it.
              */
             endedMs?: number;
+            /** @description The wall-clock time of `endedMs`, in RFC 3339 format. */
+            endedAt?: string;
             /**
              * @description The reason for a `wait_ended` or `session_ended` event, or for the end of a history record.
              *
@@ -2117,6 +2130,25 @@ export interface components {
              * @description The time at which the `lockDelay` after an expired lease ended.
              */
             delayEndedMs?: number;
+            /**
+             * @description The result of the work that a lock protected, as its holder reports it in the release.
+             *
+             *     - `success`: The work succeeded.
+             *     - `failure`: The work failed.
+             * @enum {string}
+             */
+            outcome?: "success" | "failure";
+            /** @description The holder's note on `outcome`, if it sent one. */
+            outcomeMessage?: string;
+            /** @description The metadata with which the lock was granted, if any. */
+            metadata?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Format: int64
+             * @description The number of acquires that were refused without a wait during the grant. Absent if 0.
+             */
+            refused?: number;
         };
         /**
          * @description A request to hold a lock of a tenant, for example to freeze deploys.
@@ -5937,6 +5969,18 @@ export interface operations {
                 since?: number;
                 /** @description Omit the records that ended more than this many ms ago. Not allowed with `since`. */
                 last?: number;
+                /** @description Omit the records that ended before this date or RFC 3339 time. */
+                from?: string;
+                /** @description Omit the records that started after this date or RFC 3339 time. */
+                to?: string;
+                /** @description Only include records whose key or owner contains this text, ignoring ASCII case. */
+                contains?: string;
+                /** @description Only include the grants whose release reported this outcome. */
+                outcome?: "success" | "failure";
+                /** @description Only include the grants that have `endedMs` or `releasedMs`. */
+                finished?: boolean;
+                /** @description Only include the first matching grant of each lock. */
+                latest?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return. */
@@ -6874,6 +6918,18 @@ export interface operations {
                 since?: number;
                 /** @description Omit the records that ended more than this many ms ago. Not allowed with `since`. */
                 last?: number;
+                /** @description Omit the records that ended before this date or RFC 3339 time. */
+                from?: string;
+                /** @description Omit the records that started after this date or RFC 3339 time. */
+                to?: string;
+                /** @description Only include records whose key or owner contains this text, ignoring ASCII case. */
+                contains?: string;
+                /** @description Only include the grants whose release reported this outcome. */
+                outcome?: "success" | "failure";
+                /** @description Only include the grants that have `endedMs` or `releasedMs`. */
+                finished?: boolean;
+                /** @description Only include the first matching grant of each lock. */
+                latest?: boolean;
                 /** @description The `cursor` of the previous page. */
                 cursor?: string;
                 /** @description The maximum number of entries to return. */
