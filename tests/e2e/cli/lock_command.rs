@@ -47,7 +47,7 @@ fn lines_of(file: &Path, count: usize) -> Vec<String> {
 
 #[test]
 fn the_command_gets_the_token_and_its_exit_code_is_returned() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     let file = cluster.dir().join("token");
     let script = format!(
         "echo $EVERMIND_FENCING_TOKEN > {0}; echo $EVERMIND_LOCK_KEY >> {0}; \
@@ -63,7 +63,7 @@ fn the_command_gets_the_token_and_its_exit_code_is_returned() {
     let ended = running.end(ENDS_WITHIN);
     assert_eq!(ended.status.code(), Some(7), "{ended:?}");
     assert_eq!(
-        cluster.client(2).get("/v1/locks/job").status,
+        cluster.client(1).get("/v1/locks/job").status,
         404,
         "released at the end"
     );

@@ -35,7 +35,7 @@ fn joined(cluster: &TestCluster, id: &str, flags: &[&str], script: &str) -> Runn
 
 #[test]
 fn it_holds_its_lock_in_the_session_and_leaves_the_session_open() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let id = open(&cluster, 12_000);
     let other = client.post("/lock/acquire", &json!({ "key": "other", "session": id }));
@@ -67,7 +67,7 @@ fn it_holds_its_lock_in_the_session_and_leaves_the_session_open() {
 
 #[test]
 fn it_terminates_its_command_when_the_lock_ends() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let start = |ttl_ms, flags: &[&str]| {
         let id = open(&cluster, ttl_ms);
