@@ -160,6 +160,7 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
     let id = || succeeds(&cluster, "cluster bootstrap --json").json()["clusterId"].clone();
     let (first, first_token) = (id().as_str().unwrap().to_owned(), acquire(&cluster, "k"));
     let backup = cluster.dir().join("backup").display().to_string();
+    succeeds(&cluster, "lock hold frozen --reason stocktaking");
     succeeds(&cluster, &format!("backup save {backup}"));
 
     lose_all_disks(&cluster);
@@ -197,7 +198,8 @@ fn lost_disks_need_a_decision_and_lower_no_token() {
     operate(&cluster, &format!("{replace} --from {backup}"))
         .failed(USAGE, "the recorded cluster is");
     let restore = format!("cluster bootstrap --from {backup} --hold-off 0s");
-    succeeds(&cluster, &restore);
+    let restored = succeeds(&cluster, &restore);
+    assert!(restored.stderr.contains("stocktaking"), "{restored:?}");
     let voters = |machine| cluster.members(machine).iter().filter(|m| m.1).count();
     assert!(NODES.map(voters).contains(&3));
     let held = succeeds(&cluster, "lock show k --json").json();
