@@ -19,7 +19,8 @@ const FRAME_HEADER_BYTES: u64 = 8;
 /// The journal may be this many times as large as the image, which keeps rewrites cheap.
 const JOURNAL_FACTOR: u64 = 8;
 const JOURNAL_BYTES_MIN: u64 = 16 << 10;
-const JOURNAL_BYTES_MAX: u64 = 32 << 20;
+/// Maximum size of the journal, in bytes.
+pub const JOURNAL_BYTES_MAX: u64 = 32 << 20;
 
 /// Maximum size of an image, in bytes. An image is smaller than the memory of its history.
 pub const IMAGE_BYTES_MAX: usize = 96 << 20;

@@ -148,6 +148,18 @@ impl Note {
         let texts = texts(&event.description, event.message.as_ref());
         size_of::<Self>() + event.resource.key.as_str().len() + texts.map(str::len).sum::<usize>()
     }
+
+    /// Returns the part of [`Self::bytes`] that is in the same allocations as the texts of `other`.
+    pub fn bytes_shared_with(&self, other: &Self) -> usize {
+        let (Fact::Event(own), Fact::Event(other)) = (&self.fact, &other.fact) else {
+            return 0;
+        };
+        texts(&own.description, own.message.as_ref())
+            .zip(texts(&other.description, other.message.as_ref()))
+            .filter(|(own, other)| own.as_ptr() == other.as_ptr())
+            .map(|(own, _)| own.len())
+            .sum()
+    }
 }
 
 /// Returns the owner label, the metadata and the message, as far as they are set.

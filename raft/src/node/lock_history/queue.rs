@@ -36,11 +36,16 @@ impl Queue {
         if self.last.at.wall_ms == 0 && point.at.wall_ms > 0 {
             self.notes.push(Note::progress(point));
         }
+        let first = self.notes.len();
         for note in events
             .iter()
             .filter_map(|(_, event)| Note::event(point, event))
         {
-            self.bytes += note.bytes();
+            // The notes of a multi-key request share its texts. If each counted them, a few hundred
+            // requests of one tenant would fill the queue, and cost all tenants their records.
+            let previous = self.notes[first..].last();
+            let shared = previous.map_or(0, |previous| note.bytes_shared_with(previous));
+            self.bytes += note.bytes() - shared;
             self.notes.push(note);
         }
         self.last = point;

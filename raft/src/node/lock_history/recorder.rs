@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evermind_advice::history::{Image, Note, SharedHistory};
 use evermind_storage::codec;
-use evermind_storage::history_file::HistoryFile;
+use evermind_storage::history_file::{HistoryFile, JOURNAL_BYTES_MAX};
 
 /// The number of checkpoints after which a failed write is tried again.
 pub(super) const RETRY_AFTER_CHECKPOINTS: u32 = 10;
@@ -112,7 +112,10 @@ impl Recorder {
         let Some(file) = &mut self.file else {
             return Ok(());
         };
+        // Encoding repeats the shared texts, so it can need many times the memory of the queue.
+        let bytes: usize = notes.iter().map(Note::bytes).sum();
         if std::mem::take(&mut self.is_outdated)
+            || bytes as u64 > JOURNAL_BYTES_MAX
             || !file.append(&codec::encode(&notes), is_durable)?
         {
             file.replace(&codec::encode(&*self.records))?;

@@ -181,6 +181,34 @@ fn a_stalled_recorder_costs_a_gap_and_no_memory() {
 }
 
 #[test]
+fn the_metadata_of_a_multi_key_request_fills_the_queue_only_once() {
+    let description = Description {
+        owner: None,
+        metadata: Metadata::new(&format!(r#"{{"a":"{}"}}"#, "m".repeat(1_000))).ok(),
+    };
+    let event = |key: u8| LockEvent {
+        resource: Resource {
+            identity: IdentityId::new("a").unwrap(),
+            key: Key::new(&format!("k{key}")).unwrap(),
+        },
+        change: LockChange::Released(1),
+        at_ms: 1,
+        held_ms: None,
+        details: Some(Box::new((description.clone(), LockMode::Exclusive))),
+        asked: AcquireParams::default(),
+        outcome: None,
+    };
+    let events: Vec<_> = (0..64).map(|key| (1, event(key))).collect();
+    let disk = disk();
+    let history = start(&disk, 1, 0);
+    for index in 1..=1_200 {
+        history.record(point(index), &events);
+    }
+    history.persist();
+    assert!(start(&disk.kill(), 1, 1_200).records.coverage().is_whole());
+}
+
+#[test]
 fn the_layout_is_frozen() {
     let disk = disk();
     let history = start(&disk, 1, 0);
