@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evermind_client::{Client, Error, HistoryPage, HistoryQuery, JobOutcome};
+use evermind_client::{Client, Error, HistoryPage, HistoryQuery, HistoryRecord, JobOutcome};
 use evermind_process::exit::Failure;
+use humantime::parse_rfc3339;
 
 use super::listing::{age, whole_seconds};
 use crate::admin::identity::Found;
@@ -52,12 +53,14 @@ fn judge(page: &HistoryPage, key: &str, within: Duration) -> Result<String, Stri
     let latest = page
         .records
         .iter()
+        .filter(|record| time_ahead(page, record).is_none_or(|ahead| ahead <= within))
         .filter_map(|record| age(page, record))
         .min();
     let reason = match latest {
         Some(age) if age <= within => return Ok(format!("{key:?} succeeded {} ago\n", show(age))),
         Some(age) => format!("the last success was {} ago", show(age)),
-        None => "no success is recorded".to_owned(),
+        None if page.records.is_empty() => "no success is recorded".to_owned(),
+        None => "its successes are dated in the future (check the clocks)".to_owned(),
     };
     Err(format!(
         "{key:?} has not succeeded within {}: {reason}, and the history is complete since {}",
@@ -66,11 +69,34 @@ fn judge(page: &HistoryPage, key: &str, within: Duration) -> Result<String, Stri
     ))
 }
 
+/// Returns how far in the future a run is dated. A success from a wrong clock would otherwise pass
+/// the check until its date.
+fn time_ahead(page: &HistoryPage, record: &HistoryRecord) -> Option<Duration> {
+    let now = parse_rfc3339(page.now.as_ref()?).ok()?;
+    let finished = parse_rfc3339(record.finished_at()?).ok()?;
+    finished.duration_since(now).ok()
+}
+
 #[cfg(test)]
 mod tests {
-    use evermind_client::HistoryRecord;
-
     use super::*;
+
+    #[test]
+    fn a_success_from_a_wrong_clock_does_not_count() {
+        let passes = |date: &str| {
+            let page = HistoryPage {
+                records: vec![HistoryRecord {
+                    ended_at: Some(date.to_owned()),
+                    ..HistoryRecord::default()
+                }],
+                now: Some("2027-01-01T00:00:00Z".to_owned()),
+                ..HistoryPage::default()
+            };
+            judge(&page, "k", Duration::from_hours(25)).is_ok()
+        };
+        assert!(passes("2027-01-01T00:00:05Z"));
+        assert!(!passes("2028-01-01T00:00:00Z"));
+    }
 
     #[test]
     fn the_date_of_the_release_decides() {
