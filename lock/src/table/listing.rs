@@ -92,7 +92,8 @@ impl Frozen {
     pub fn long_locks(&self) -> impl Iterator<Item = (&Resource, GrantView)> {
         self.locks.iter().filter_map(|(resource, lock)| {
             let end_ms = |grant: &Grant| self.end_ms(lock, grant);
-            let describe = |holder: &Holder| self.description(resource, holder);
+            let lead = resource.lead(lock.grants.keys());
+            let describe = |holder: &Holder| self.description(&lead, holder);
             let mut view = view(&resource.key, lock, self.meta.now_ms, 1, end_ms, describe)?;
             let grant = view.grants.pop()?;
             (grant.is_hold || grant.expires_in_ms > LEASE_MS_MAX).then_some((resource, grant))
