@@ -10,6 +10,7 @@ mod fairness;
 mod formats;
 mod line;
 mod log;
+mod long_locks;
 mod masses;
 mod pools;
 mod resumed;
