@@ -43,7 +43,7 @@ impl Client<'_> {
             0 => {
                 self.operator
                     .force_release(self.tenant, &held.key, token)
-                    .await
+                    .await;
             }
             1 => {
                 let mut release = self.on_any_key(&held, Op::Release);

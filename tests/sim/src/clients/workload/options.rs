@@ -69,7 +69,8 @@ impl Client<'_> {
             max_hold_ms: (self.rng.chance(300)).then(|| lease_ms + self.rng.between(200, 1_200)),
             ..Options::default()
         };
-        if self.rng.chance(200) {
+        let is_multi_key = self.rng.chance(200);
+        if is_multi_key {
             let keys = self.rng.pick(&KEY_SETS);
             key = keys[0];
             options.keys = keys.iter().map(|key| (*key).to_owned()).collect();
