@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 
-import { type Evermind, LockNotAcquiredError, RunOnce } from '@evermind-sh/sdk';
+import { type Evermind, LockNotAcquiredError, RunOnce, runCoordinator } from '@evermind-sh/sdk';
 
 import { type Asked, after, faked, healthy } from '../harness/faked.ts';
 
@@ -49,4 +49,32 @@ test.for([
   await expect(tick(evermind, 0, vi.fn().mockRejectedValue(error))).rejects.toBe(error);
   const [{ outcome, outcomeMessage } = {}] = sent('/lock/release');
   expect([outcome, outcomeMessage]).toEqual(['failure', message]);
+});
+
+test('a decorated method keeps its name', () => {
+  const report = () => undefined;
+  const descriptor = { value: report };
+  RunOnce('job', { minHold: 0 })({}, 'report', descriptor);
+  expect(descriptor.value.name).toBe('report');
+});
+
+const TICK = 'job:2027-01-01T00:00:00.000Z';
+const cron = { getTasks: () => new Map([['id', { name: 'job', on: vi.fn(), off: vi.fn() }]]) };
+const suspended = (asked: Asked) =>
+  asked.fields['key'] === 'job' ? { status: 423, code: 'lock_held' } : granting(asked);
+
+test.for([
+  [true, 300_000, { lease: 300_000 }],
+  [false, 2_000, { lease: 10_000, mode: 'shared', maxHold: 86_400_000 }],
+  [false, 2 ** 32, { lease: 86_400_000 }],
+] as const)('node-cron with noOverlap %s and a lease of %d asks for %o', async ([noOverlap, ttl, terms]) => {
+  const { evermind, sent } = faked(suspended);
+  await after(100, runCoordinator(evermind, cron, { noOverlap }).shouldRun(TICK, ttl));
+  expect(sent('/lock/acquire')).toMatchObject([{ key: TICK }, { key: 'job', ...terms }]);
+});
+
+test('a tick that node-cron skips stays closed, and has no outcome', async () => {
+  const { evermind, sent } = faked(suspended);
+  expect(await after(100, runCoordinator(evermind, cron).shouldRun(TICK, 30_000))).toBe(false);
+  expect(sent('/lock/release').map((fields) => Object.keys(fields))).toEqual([['key', 'uuid', 'after']]);
 });

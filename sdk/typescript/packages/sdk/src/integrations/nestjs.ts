@@ -48,6 +48,8 @@ export function RunOnce(key: string, options: RunOnceOptions) {
     for (const entry of reflect.getOwnMetadataKeys?.(method) ?? []) {
       reflect.defineMetadata(entry, reflect.getOwnMetadata(entry, method), run);
     }
+    // Stack traces and other decorators identify a job by the name of its function.
+    Object.defineProperty(run, 'name', { value: method.name });
     descriptor.value = run as unknown as T;
   };
 }

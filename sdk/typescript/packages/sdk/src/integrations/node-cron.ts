@@ -1,4 +1,8 @@
+import { LEASE } from '../client/acquire.js';
+import { LEASE_MAX } from '../clock.js';
+import type { LockTerms } from '../contract.js';
 import type { Evermind } from '../evermind.js';
+import { Grant } from '../grant.js';
 import { runOnce } from './run-once.js';
 
 const EVENTS = [
@@ -70,9 +74,11 @@ export function runCoordinator(
           resolve(!execution.hasEnded);
           return execution.result;
         };
-        const released: Promise<unknown> = runOnce(evermind, key, { minHold }, () =>
-          runOnce(evermind, name, { mode: noOverlap ? 'exclusive' : 'shared' }, run),
-        )
+        const released: Promise<unknown> = runOnce(evermind, key, { minHold }, async (tick) => {
+          await runOnce(evermind, name, taskTerms(minHold, noOverlap), run);
+          // The end of the scope would record a skipped tick as a success.
+          if (!releases.has(key) && tick instanceof Grant) void tick.release().catch(() => undefined);
+        })
           // Once the run has begun, node-cron reports its error, and the client reports a loss.
           .catch(reject)
           .finally(() => {
@@ -85,6 +91,14 @@ export function runCoordinator(
       await releases.get(key);
     },
   };
+}
+
+/** Returns the terms of the lock that has the task's name. */
+function taskTerms(distributedLease: number, noOverlap = false): LockTerms {
+  // A task that blocks the event loop cannot renew its lease.
+  const lease = Math.min(Math.max(distributedLease, LEASE), LEASE_MAX);
+  // Without `maxHold`, a waiting hold would take a shared lock from a task that still runs.
+  return noOverlap ? { lease } : { lease, mode: 'shared', maxHold: LEASE_MAX };
 }
 
 /** Follows one tick through the task's events: `onComplete` has no outcome, and misses a crash or a stop. */

@@ -3,7 +3,7 @@ import { monotonic } from '../clock.js';
 import type { LockTerms } from '../contract.js';
 import { LockNotAcquiredError, UnavailableError } from '../errors.js';
 import type { Evermind } from '../evermind.js';
-import type { Grant } from '../grant.js';
+import { Grant } from '../grant.js';
 
 /**
  * Runs `routine` under a lock, or resolves to undefined if the lock is held.
@@ -24,7 +24,7 @@ export async function runOnce<T>(
       isGranted = true;
       if (monotonic() <= startBy) return routine(lock);
       // The minimum hold time would reach into the next tick.
-      void (lock as Grant).release({ after: 0 }).catch(() => undefined);
+      if (lock instanceof Grant) void lock.release({ after: 0 }).catch(() => undefined);
       const message = `the lock ${JSON.stringify(key)} was granted too late for this run`;
       throw new UnavailableError(message, { code: 'unreachable', key });
     })
