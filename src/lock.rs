@@ -23,6 +23,7 @@ use clap::Subcommand;
 use evermind_client::{AcquireRequest, Client, Error, Grant, Mode, ReleaseOptions, Response, Wait};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
+use evermind_process::say;
 
 use self::share::ShareArgs;
 use crate::cli::client_error::{to_failure, to_failure_of_force};
@@ -176,6 +177,13 @@ fn parse_object(text: &str) -> Result<Object, String> {
 impl AcquireArgs {
     /// Builds the acquire request. `user` is the process id to put in the default owner label.
     fn request(&self, user: u32) -> AcquireRequest {
+        if self.any_of
+            && let [key] = self.keys.as_slice()
+            && (key.contains(',') || key.contains(".."))
+        {
+            say!("warning: the pool has only one member, {key:?}");
+            say!("hint: pass each member as a separate argument; `sh` may not expand braces");
+        }
         let api = Wait::default();
         let wait = match (self.retry_attempts, self.retry_delay, self.retry_jitter) {
             // As long as the API's default wait, but with fewer retries to charge to the quota.

@@ -37,7 +37,7 @@ const TOPICS = [
     title: 'Pools',
     text: `A request for a pool names several locks, and gets any free member. It waits in the queue of every member,
       and leaves all queues at its grant. To take a member out of use, place a hold on it.`,
-    command: 'evermind lock run --any-of staging/{a,b,c} -- COMMAND',
+    command: 'evermind lock run --any-of staging/a staging/b -- COMMAND',
     operation: 'locks/acquireLock',
   },
   {

@@ -50,6 +50,8 @@ fn a_command_gets_the_free_member_of_a_pool() {
     );
     shell.prints("lock show b", "Pool: a, b, c\n");
     shell.run(job).failed(NOT_ACQUIRED, "holds");
+    let joined = shell.run("lock acquire --any-of d,e");
+    assert!(joined.stderr.contains("only one member"), "{joined:?}");
     shell.dev.stop();
 }
 
