@@ -251,7 +251,12 @@ async fn acquire(
         return waiting::acquire(client, request, attempt).await;
     }
     let on_retry = |error: &Error| say!("evermind: still a candidate, retrying: {error}");
-    let guard = waiting::explain(client, request, client.campaign_with(request, on_retry)).await?;
+    let guard = Box::pin(waiting::explain(
+        client,
+        request,
+        client.campaign_with(request, on_retry),
+    ))
+    .await?;
     say!(
         "evermind: elected, with fencing token {}",
         guard.fencing_token()

@@ -96,13 +96,13 @@ async fn setting_a_lease_is_no_retry_of_adding_to_it() {
 #[tokio::test]
 async fn a_hold_explains_itself_and_a_colleague_ends_it() {
     let server = Server::upgraded().await;
-    let hold = Some(r#"{"key":"deploy","reason":"freeze","owner":"ann"}"#);
+    let body = Some(r#"{"key":"deploy","reason":"freeze","owner":"ann"}"#);
     let plain = server.acme_key(None).await;
     assert_eq!(
-        server.call("POST", "/v1/holds", &plain, hold).await.status,
+        server.call("POST", "/v1/holds", &plain, body).await.status,
         403
     );
-    let refused = server.admin("POST", "/admin/holds/acme", hold).await;
+    let refused = server.admin("POST", "/admin/holds/acme", body).await;
     assert!(
         refused.status == 403 && refused.message().contains("keys create"),
         "{refused:?}"
@@ -115,14 +115,14 @@ async fn a_hold_explains_itself_and_a_colleague_ends_it() {
     };
     let deploy = json!({"key": "deploy", "wait": 0});
     for (path, bearer) in [("/admin/holds/acme", ADMIN_TOKEN), ("/v1/holds", &key)] {
-        let held = server.call("POST", path, bearer, hold).await.json();
+        let held = server.call("POST", path, bearer, body).await.json();
         assert_eq!(held["noExpiry"], true, "{held}");
         assert_eq!(
             server.fake.audited().pop().unwrap().entry.action.as_str(),
             "hold"
         );
         for refused in [
-            server.call("POST", path, bearer, hold).await,
+            server.call("POST", path, bearer, body).await,
             server.lock("acquire", &plain, deploy.clone()).await,
         ] {
             assert!(
@@ -173,9 +173,9 @@ async fn deleting_a_key_lists_its_own_long_locks() {
 #[tokio::test]
 async fn the_first_api_key_may_hold_but_an_issued_one_may_not() {
     let server = Server::upgraded().await;
-    let hold = Some(r#"{"key":"a","reason":"r","lease":5}"#);
+    let body = Some(r#"{"key":"a","reason":"r","lease":5}"#);
     let held = server
-        .admin("POST", "/admin/holds/tests", hold)
+        .admin("POST", "/admin/holds/tests", body)
         .await
         .json();
     let path = format!("/v1/locks?key=a&fencingToken={}", held["fencingToken"]);

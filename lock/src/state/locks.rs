@@ -167,7 +167,7 @@ impl Locks {
     ) {
         let next_ticket = self.next_ticket;
         self.change(resource, |lock| {
-            lock.grants.downgrade(origin, next_ticket, keeps_delay)
+            lock.grants.downgrade(origin, next_ticket, keeps_delay);
         });
     }
 

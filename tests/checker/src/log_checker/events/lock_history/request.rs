@@ -192,7 +192,7 @@ impl<'a> Request<'a> {
             match event.change {
                 _ if is_other_member(event) => return None,
                 LockChange::Used(_) => {
-                    record["refused"] = json!(record["refused"].as_u64().unwrap_or(0) + 1)
+                    record["refused"] = json!(record["refused"].as_u64().unwrap_or(0) + 1);
                 }
                 LockChange::ReleaseDeferred(_) => record["releasedMs"] = at_ms,
                 LockChange::Queued(ticket) => {
