@@ -4,6 +4,7 @@ use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
     Action, AddMember, AuditEntry, AuditId, ChangeMember, KeyHash, MemberReport, UpdateLicence,
 };
+use evermind_lock::key_terms::{KeyTerms, Permissions};
 use evermind_lock::limits::{
     API_KEYS_MAX, API_KEYS_PER_LICENCE_MAX, AUDIT_EVENTS_MAX, AUDIT_TEXT_BYTES_MAX, CLEANUP_BUDGET,
     KEYS_PER_REQUEST_MAX, LICENCES_MAX, LOGOUTS_PER_GROUP_MAX, MEMBERS_MAX,
@@ -72,6 +73,19 @@ pub(crate) fn create_api_key(w: &mut World) -> Action {
         licence: w.tenant().secret,
         hash: KeyHash(bytes(w.number())),
         terms: None,
+    }
+}
+
+pub(crate) fn issue_api_key(w: &mut World) -> Action {
+    Action::IssueApiKey {
+        licence: w.tenant().licence,
+        hash: KeyHash(bytes(w.number())),
+        terms: KeyTerms {
+            name: None,
+            expires_ms: None,
+            prefix: None,
+            permissions: Permissions::DEFAULT,
+        },
     }
 }
 

@@ -70,7 +70,8 @@ cases! {
     Action::UpdateLicence(_) => admin::renew_licence;
     Action::RevokeLicence(_) => admin::revoke_licence;
     Action::AddApiKey { .. } => admin::add_api_key;
-    Action::CreateApiKey { .. } | Action::IssueApiKey { .. } => admin::create_api_key;
+    Action::CreateApiKey { .. } => admin::create_api_key;
+    Action::IssueApiKey { .. } => admin::issue_api_key;
     Action::DeleteApiKey { .. } => admin::delete_api_key;
     Action::DeleteApiKeyById { .. } => admin::delete_api_key_by_id;
     Action::BeginAudit(_) => admin::begin_audit;
