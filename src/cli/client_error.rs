@@ -66,6 +66,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             (of_code(problem.code).0, RESERVED)
         }
         Error::Refused(problem) if problem.is_outside_prefix => (REFUSED, OUTSIDE_PREFIX),
+        // Released nodes have no code for this. The command sends no field that its own release lacks.
+        Error::Refused(problem) if problem.message.contains("is not a field of this request") => {
+            (USAGE, OLDER_NODE)
+        }
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
@@ -111,6 +115,8 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const OLDER_NODE: &str = "the node runs an older release than this command: upgrade the nodes, then run `evermind cluster upgrade`";
 
 const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that prefix as --prefix if the command has the flag, or use an API key without a prefix";
 
