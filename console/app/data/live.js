@@ -115,11 +115,12 @@ class Live {
       // An API key with a prefix must name it in every read.
       const { prefix } = this.visitor;
       // The cursor is taken before the listing, so that no change is missed.
-      const params = { last: ACTIVITY_MS, limit: 1000 };
-      const first = await this.#history(params, signal);
-      const [table, activity] = await Promise.all([listLocks(this.path, prefix, signal), this.#activity(first, params, signal)]);
+      const first = await this.#history({ last: ACTIVITY_MS, limit: 1 }, signal);
+      const table = await listLocks(this.path, prefix, signal);
       signal.throwIfAborted();
-      Object.assign(this, table, { activity, isLoaded: true });
+      Object.assign(this, table, { activity: new Activity(), isLoaded: true });
+      // A busy node reads the history slowly. Without it, the charts only start later.
+      this.#backfill(first, signal).catch(() => undefined);
       this.#setLive(true);
       await follow({
         path: `${this.root}/events`,
@@ -135,20 +136,19 @@ class Live {
     }
   }
 
-  /** @param {Schemas['History']} page @param {object} params @param {AbortSignal} signal */
-  async #activity(page, params, signal) {
-    const activity = new Activity();
+  /** Adds the time before the first event to the activity. @param {Schemas['History']} page @param {AbortSignal} signal */
+  async #backfill(page, signal) {
+    const { activity } = this;
     let sinceMs = 0;
-    for (let pages = 1; ; pages++) {
+    for (let pages = 0; ; pages++) {
       for (const record of page.records) activity.addRecord(record, this.#offset);
       sinceMs = Math.max(sinceMs, page.completeSinceMs);
       if (!page.cursor || pages === HISTORY_PAGES_MAX) break;
-      page = await this.#history({ ...params, cursor: page.cursor }, signal);
+      page = await this.#history({ last: ACTIVITY_MS, limit: 1000, cursor: page.cursor }, signal);
     }
     // Records are ordered by their end, after the open records.
     if (page.cursor) sinceMs = Math.max(sinceMs, page.records.at(-1)?.endedMs ?? Infinity);
     activity.since = this.wallTime(sinceMs);
-    return activity;
   }
 
   /** @param {Schemas['LockEvent'][]} all */

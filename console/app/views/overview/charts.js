@@ -45,7 +45,7 @@ export function Charts({ activity }) {
   const end = Math.floor((now - 500) / 1000) * 1000;
   // The points stay on one grid, so that the lines move and do not change their shape.
   const gridEnd = end - (end % step);
-  const { times, grants, waits, latency } = useMemo(() => summarise(activity, gridEnd, step), [activity, gridEnd, step]);
+  const { times, grants, waits, latency } = useMemo(() => summarise(activity, gridEnd, step), [activity, activity.since, gridEnd, step]);
   return html`<div class="charts">
     <${Chart} title="Grants" note="per second" times=${times} series=${grants} format=${count} />
     <${Chart} title="Waits" note="per second" times=${times} series=${waits} format=${count} />
