@@ -1,6 +1,6 @@
 // The overview: health, deadlocks, activity and contention.
 
-import { deadlockedKeys, useLive } from '../../data/live.js';
+import { deadlockedKeys, live, useLive } from '../../data/live.js';
 import { firstHolder, freeLock, holding, isContended, isElection, stateOf, waiting } from '../../data/locks.js';
 import { href } from '../../shell/routes.js';
 import { count, duration, plural } from '../../ui/format.js';
@@ -21,7 +21,7 @@ const DEADLOCKS_MAX = 3;
 /** The age from which a report says nothing about the cluster's health. */
 const STALE_MS = 15_000;
 
-/** Ranks locks by the sum of their recent and current waits. @param {Activity} activity @param {{ key: string, ms: number }[]} current */
+/** Ranks locks other than elections by the sum of their recent and current waits. @param {Activity} activity @param {{ key: string, ms: number }[]} current */
 function mostContended(activity, current) {
   /** @type {Map<string, Contention>} */
   const locks = new Map();
@@ -32,7 +32,8 @@ function mostContended(activity, current) {
     lock.longestMs = Math.max(lock.longestMs, ms);
     locks.set(key, lock);
   }
-  return [...locks.values()].sort((a, b) => b.totalMs - a.totalMs).slice(0, CONTENDED_MAX);
+  const contended = [...locks.values()].filter(({ key }) => !isElection(live.locks.get(key) ?? freeLock(key)));
+  return contended.sort((a, b) => b.totalMs - a.totalMs).slice(0, CONTENDED_MAX);
 }
 
 /** @param {{ rows?: Contention[], locks: Map<string, LiveLock> }} props */
