@@ -47,7 +47,7 @@ export const Badge = ({ tone = 'neutral', icon = tone, children }) =>
 export const Stat = ({ label, value, note, tone }) => html`
   <div class="stat">
     <span class="muted">${label}</span>
-    <strong class=${tone}>${tone && html`<${Icon} name=${tone} />`}${value}</strong>
+    <strong class=${tone}>${tone && html`<${Icon} name=${tone === 'warn' ? 'notice' : tone} />`}${value}</strong>
     ${note && html`<small class="muted">${note}</small>`}
   </div>
 `;

@@ -3,7 +3,7 @@
 import { query } from '../data/api.js';
 import { live } from '../data/live.js';
 import { useRead } from '../data/read.js';
-import { count, duration } from '../ui/format.js';
+import { count } from '../ui/format.js';
 import { html } from '../ui/html.js';
 import { LockLink } from '../ui/parts.js';
 import { Paged } from '../ui/table.js';
@@ -16,14 +16,11 @@ const REFRESH_MS = 15_000;
 /** Reads the statistics of the busiest locks. @returns {ReturnType<typeof useRead<Schemas['LockStatistics']>>} */
 export const useStatistics = (prefix = live.visitor.prefix) => useRead(live.path('stats') + query({ prefix, limit: 1000 }), REFRESH_MS);
 
-/** A setting is never rounded, because the user copies it. @param {number} ms */
-const exact = (ms) => (ms % 1000 === 0 && ms <= 3_600_000 ? duration(ms) : `${count(ms)} ms`);
-
 /** @param {Row} advice */
 function change({ lock, setting, value }) {
   if (value == null) return 'Use finer-grained keys';
   const [name, current] = setting === 'lease' ? ['lease', lock.lease] : ['maximum wait', lock.window];
-  return `Set the ${name} to ${exact(value)} instead of ${exact(current)}`;
+  return `Set the ${name} to ${count(value)} ms instead of ${count(current)} ms`;
 }
 
 /** @type {import('../ui/table.js').Column<Row>[]} */

@@ -18,8 +18,8 @@ const PAGE_SIZE = 50;
  * @type {Record<string, [string, string]>}
  */
 const TYPES = {
-  granted: ['Granted', 'ok'],
-  queued: ['Queued', 'info'],
+  granted: ['Granted', 'info'],
+  queued: ['Queued', 'warn'],
   released: ['Released', 'neutral'],
   success: ['Succeeded', 'ok'],
   failure: ['Failed', 'danger'],

@@ -49,7 +49,7 @@ function useLock(key) {
 
 /** @param {{ label: string, times: number[] }} props */
 const Typical = ({ label, times }) => html`<${Stat} label=${label} value=${duration(percentile(times, 0.5))}
-  note=${times.length > 0 ? `longest ${duration(percentile(times, 1))}` : 'No history yet'} />`;
+  note=${times.length > 0 ? `longest ${duration(percentile(times, 1))}` : 'None in this time range'} />`;
 
 /**
  * Completes the history with the current holders and waiters, and sorts it by start. It lacks those
