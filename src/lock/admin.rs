@@ -8,6 +8,7 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
+use super::show::shown;
 use crate::admin::identity::{Found, Search};
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::connection::Connection;
@@ -234,8 +235,4 @@ pub(super) async fn set_limit(client: &Client, args: &Limit) -> Result<Found, Er
         text: format!("limited {key}\nlimit  {}\nheld   {permits}\n", args.limit),
     };
     Ok(Found { output, nothing })
-}
-
-pub(super) fn shown(text: Option<&str>) -> String {
-    text.unwrap_or("-").to_owned()
 }

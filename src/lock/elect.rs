@@ -9,9 +9,9 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 
 use super::AcquireArgs;
-use super::admin::shown;
 use super::run::{Args as LockRun, JobOptions};
 use super::share::ShareArgs;
+use super::show::shown;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
 use crate::cli::help;

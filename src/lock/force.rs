@@ -8,7 +8,8 @@ use evermind_process::exit::Failure;
 use evermind_process::runtime::single_threaded;
 use evermind_process::say;
 
-use super::admin::{Applies, Target, is_forbidden, shown};
+use super::admin::{Applies, Target, is_forbidden};
+use super::show::shown;
 use crate::cli::client_error::to_failure_of_force;
 use crate::cli::duration;
 use crate::cli::output::Output;

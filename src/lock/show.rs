@@ -3,7 +3,6 @@
 use evermind_client::{LockInfo, Metadata, Mode, SharedHolder};
 use evermind_process::escape;
 
-use super::admin::shown;
 use crate::cli::{duration, table};
 
 pub(super) fn one(lock: &LockInfo) -> String {
@@ -32,6 +31,10 @@ fn holders(lock: &LockInfo) -> String {
     let header = ["TOKEN", "LEFT", "HELD", "PERMITS", "API KEY", "OWNER"];
     let rows = table::render(&header, &rows);
     format!("{key}: {how}, holders {holders}, waiting {waiting}\n{rows}")
+}
+
+pub(super) fn shown(text: Option<&str>) -> String {
+    text.unwrap_or("-").to_owned()
 }
 
 fn held_for(ms: Option<u64>) -> String {

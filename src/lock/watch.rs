@@ -10,7 +10,7 @@ use evermind_process::exit::Failure;
 use evermind_process::say;
 use humantime::{format_rfc3339_seconds, parse_duration};
 
-use super::admin::shown;
+use super::show::shown;
 use crate::cli::admin_connection::AdminToken;
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;

@@ -6,7 +6,7 @@ use evermind_client::{HistoryPage, HistoryRecord};
 use humantime::parse_rfc3339;
 
 use crate::cli::{duration, table};
-use crate::lock::admin::shown;
+use crate::lock::show::shown;
 
 /// Removes the fraction of a second from an RFC 3339 time in UTC.
 pub(in crate::lock) fn whole_seconds(time: &str) -> String {
