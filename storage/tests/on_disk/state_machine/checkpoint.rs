@@ -129,7 +129,8 @@ async fn a_stop_writes_a_final_checkpoint_and_closes_the_table() {
     let mut node = place.start(300, 0).unwrap();
     assert_eq!(node.applied().await, 300);
     assert_eq!(node.state(), model(3, 300).await);
-    assert_eq!(Arc::strong_count(&node.observer), 2);
+    // The test, the state machine and the checkpointer.
+    assert_eq!(Arc::strong_count(&node.observer), 3);
 }
 
 /// A whole table, then more changes than fit one atomic batch, then a few.
