@@ -146,7 +146,7 @@ fn each_refusal_has_the_documented_status_and_code() {
     assert_problem(&client.extend("free", "u-1", 1000), 404, "lock_not_found");
     assert_problem(&client.release("free", "u-1"), 404, "lock_not_found");
 
-    let too_long = client.extend("k", "u-1", 86_400_000);
+    let too_long = client.extend("k", "u-1", 366 * 86_400_000);
     assert_problem(&too_long, 400, "invalid_request");
     assert!(too_long.text("message").contains("extendBy"), "{too_long}");
 }
