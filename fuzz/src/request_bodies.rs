@@ -32,7 +32,16 @@ const API_KEY: &str = "evk_the-right-one";
 const LICENCE_KEY: &str = "evl_the-right-one";
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 /// Boundary values of the numeric fields.
-const BOUNDS: [u64; 8] = [0, 1, 1_000, 60_000, 600_000, 86_400_000, 1 << 53, u64::MAX];
+const BOUNDS: [u64; 8] = [
+    0,
+    1,
+    1_000,
+    60_000,
+    600_000,
+    contract::LEASE_MS_MAX,
+    1 << 53,
+    u64::MAX,
+];
 /// Allowed memory for one request, in addition to four times its length.
 const ANSWERING_BYTES: usize = 1 << 20;
 

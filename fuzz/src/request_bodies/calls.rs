@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::command::{Action, Idempotency, RequestName};
+use evermind_lock::command::{Action, Idempotency, LeaseChange, RequestName};
+use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::names::Key;
 
-use super::contract::{Value, key_text};
+use super::contract::{LEASE_MS_MAX, Value, key_text};
 use super::fake::Listing;
 
 /// Checks that a listing is within the limits of the contract.
@@ -22,19 +23,19 @@ pub(super) fn check_limits(action: &Action) {
         Action::Acquire(request) => {
             names(request.claim.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
-            assert!((1..=86_400_000).contains(&request.claim.lifetime.lease_ms()));
+            assert!(is_lease(request.claim.lifetime.lease_ms()));
             assert!(request.retry_attempts <= 1000);
             assert!(request.window_ms <= 600_000);
         }
         Action::Extend(request) => {
             names(request.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
-            assert!((1..=86_400_000).contains(&request.extend_by_ms));
+            assert!(is_lease(request.change.ms()));
         }
         Action::Release(request) => {
             names(request.keys.first(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
-            assert!(request.after_ms <= 86_400_000);
+            assert!(request.after_ms <= LEASE_MS_MAX);
         }
         Action::CreateLicence(create) => {
             let identity = create.identity.as_str();
@@ -77,7 +78,7 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
         Action::Extend(request) => {
             assert_eq!(Some(request.keys.first().as_str()), text("key"));
             assert_eq!(Some(&*request.holder.text()), text("uuid"));
-            assert_eq!(request.extend_by_ms, number("extendBy", 0));
+            assert_eq!(request.change, LeaseChange::Add(number("extendBy", 0)));
         }
         Action::Release(request) => {
             assert_eq!(Some(request.keys.first().as_str()), text("key"));
@@ -86,6 +87,10 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
         }
         other => panic!("{other:?} of a lock request"),
     }
+}
+
+fn is_lease(ms: u64) -> bool {
+    ms == NO_EXPIRY || (1..=LEASE_MS_MAX).contains(&ms)
 }
 
 fn names(key: &Key, holder: &str) {

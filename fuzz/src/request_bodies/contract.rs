@@ -7,6 +7,9 @@ use http::HeaderValue;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+/// 366 days.
+pub(super) const LEASE_MS_MAX: u64 = 31_622_400_000;
+
 /// A field of a body: its name, whether it is required, and its type.
 pub(super) struct Field(&'static str, bool, Kind);
 
@@ -21,7 +24,7 @@ enum Kind {
 
 pub(super) const ACQUIRE: &[Field] = &[
     Field("key", true, Kind::Key),
-    Field("lease", false, Kind::Number(1, 86_400_000)),
+    Field("lease", false, Kind::Number(1, LEASE_MS_MAX)),
     Field("retryAttempts", false, Kind::Number(0, 1000)),
     Field("retryDelay", false, Kind::Number(0, 60_000)),
     Field("retryJitter", false, Kind::Number(0, 60_000)),
@@ -34,18 +37,18 @@ pub(super) const ACQUIRE: &[Field] = &[
 pub(super) const EXTEND: &[Field] = &[
     Field("key", true, Kind::Key),
     Field("uuid", true, Kind::Uuid),
-    Field("extendBy", true, Kind::Number(1, 86_400_000)),
+    Field("extendBy", true, Kind::Number(1, LEASE_MS_MAX)),
     Field("softFail", false, Kind::Flag),
 ];
 pub(super) const RELEASE: &[Field] = &[
     Field("key", true, Kind::Key),
     Field("uuid", true, Kind::Uuid),
-    Field("after", false, Kind::Number(0, 86_400_000)),
+    Field("after", false, Kind::Number(0, LEASE_MS_MAX)),
     Field("softFail", false, Kind::Flag),
 ];
 
 /// Fields whose rules this model lacks. `api/tests/http` tests them.
-const UNMODELLED: [&str; 7] = [
+const UNMODELLED: [&str; 13] = [
     "keys",
     "mode",
     "limit",
@@ -53,6 +56,12 @@ const UNMODELLED: [&str; 7] = [
     "session",
     "maxHold",
     "lockDelay",
+    "anyOf",
+    "noExpiry",
+    "hold",
+    "wait",
+    "outcome",
+    "outcomeMessage",
 ];
 
 /// The value of a field.
@@ -66,7 +75,7 @@ pub(super) enum Value {
 /// The predicted result of a body.
 pub(super) enum Expected {
     TooLarge,
-    /// It has a field of [`UNMODELLED`].
+    /// It has a field of [`UNMODELLED`], or is an extend that sets the lease.
     Unknown,
     Invalid {
         is_soft: bool,
@@ -95,9 +104,10 @@ pub(super) fn expected(
     let Some(pairs) = pairs(body) else {
         return Expected::Invalid { is_soft: false };
     };
+    let is_extend = fields.iter().any(|Field(name, ..)| *name == "extendBy");
     if pairs
         .iter()
-        .any(|(name, _)| UNMODELLED.contains(&name.as_str()))
+        .any(|(name, _)| UNMODELLED.contains(&name.as_str()) || is_extend && name == "lease")
     {
         return Expected::Unknown;
     }
