@@ -14,8 +14,8 @@ fn invalid_bodies_are_rejected_and_stop_no_node() {
     let nested = "[".repeat(30_000) + &"]".repeat(30_000);
     let in_field = format!(r#"{{"key":{nested}}}"#);
     let too_big = " ".repeat(3_000_000);
-    // Only the lock table can reject this: more than 24 h would remain.
-    let too_long = r#"{"key":"k","uuid":"u","extendBy":86400000}"#;
+    // Only the lock table can reject this: more than 366 days would remain.
+    let too_long = r#"{"key":"k","uuid":"u","extendBy":31622400000}"#;
     for (operation, content_type, body, status, code) in [
         ("acquire", JSON, r#"{"key":"k""#, 400, "invalid_request"),
         ("acquire", JSON, &nested, 400, "invalid_request"),
