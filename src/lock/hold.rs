@@ -47,7 +47,7 @@ pub(super) struct Hold {
     target: Target,
 }
 
-/// End a hold, whoever has placed it
+/// End your own hold, or a colleague's
 ///
 /// Never releases the lock of a running job: `evermind lock break` does that.
 ///
