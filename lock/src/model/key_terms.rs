@@ -14,7 +14,7 @@ pub enum Permission {
     Read,
     /// Force-release grants, evict waiters and set limits. Must be granted explicitly.
     Force,
-    /// Acquire holds and long locks, and force-release those of other clients. Must be granted
+    /// Acquire holds and long locks, and force-release any of them. Must be granted
     /// explicitly, except to the API keys from the node configuration.
     Hold,
 }
