@@ -88,6 +88,9 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 		RoundTripper: config.RoundTripper,
 		TraceParent:  c.telemetry.traceParent,
 		OnRetry:      c.telemetry.retrying,
+
+		TokenProvider:   config.tokenProvider(),
+		OnProviderError: func(err error) { c.telemetry.warn("failed to get a token", "error", err) },
 	})
 	if err != nil {
 		return nil, invalid("%v", err)
@@ -141,9 +144,10 @@ func (c *Client) Close() error {
 }
 
 // CreateAPIKey creates an API key with the default permissions for a licence, and returns its
-// secret. It ignores config.APIKey. The secret is sent only once, so a request that may have reached
-// the cluster is not repeated: the call then fails with [ErrOutcomeUnknown].
+// secret. It ignores the credentials in config. The secret is sent only once, so a request that may
+// have reached the cluster is not repeated: the call then fails with [ErrOutcomeUnknown].
 func CreateAPIKey(ctx context.Context, config Config, licenceKey string) (string, error) {
+	config.TokenProvider = nil
 	c, err := newClient(config, reload.Constant(""))
 	if err != nil {
 		return "", err

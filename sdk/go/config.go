@@ -22,11 +22,19 @@ const defaultTimeout = 3 * time.Second
 
 // Config configures a [Client]. The zero value reads the variables that "evermind dev" prints.
 type Config struct {
-	// APIKey authenticates the client. The default is $EVERMIND_API_KEY.
+	// APIKey authenticates the client. It may be a JWT. The default is $EVERMIND_API_KEY.
 	APIKey string
-	// APIKeyFile is the path of a file with the API key, which is read again when it changes. It is
-	// ignored if APIKey is set. The default is $EVERMIND_API_KEY_FILE, unless $EVERMIND_API_KEY is set.
+	// APIKeyFile is the path of a file with the API key or a JWT, which is read again when it changes. It
+	// is ignored if APIKey is set. The default is $EVERMIND_API_KEY_FILE, unless $EVERMIND_API_KEY is set.
 	APIKeyFile string
+	// TokenProvider optionally returns a JWT or an API key, and replaces APIKey and APIKeyFile. It is
+	// called for the first request, after a 401, and for the first request after half of a JWT's
+	// lifetime: in its own goroutine, at most once a second, and one call at a time. Its context ends
+	// after 30 s, when the client gives the call up, or at [Client.Close].
+	//
+	// After an error or a panic, the previous token stays in use. A call without a valid token is
+	// retried until its time limit, and then fails with [ErrUnauthorized], which wraps the error.
+	TokenProvider func(context.Context) (string, error)
 	// Endpoints lists the nodes of one cluster, as http://host:port or https://host:port. The client
 	// starts at a random node, and moves to the leader if it is listed. The default is the comma-separated
 	// $EVERMIND_BASE_URL, or else the three nodes of "evermind dev". HTTP_PROXY is ignored. Each address
@@ -97,6 +105,9 @@ func (c Config) endpoints() []string {
 }
 
 func (c Config) apiKey() (*reload.Value[string], error) {
+	if c.TokenProvider != nil {
+		return reload.Constant(""), nil
+	}
 	key, path := c.APIKey, c.APIKeyFile
 	if key == "" && path == "" {
 		key, path = strings.TrimSpace(os.Getenv("EVERMIND_API_KEY")), os.Getenv("EVERMIND_API_KEY_FILE")
@@ -105,12 +116,26 @@ func (c Config) apiKey() (*reload.Value[string], error) {
 		return load("API key", path, apiKeyParser())
 	}
 	if key == "" {
-		return nil, invalid("the API key is missing or empty; set Config.APIKey, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
+		return nil, invalid("the API key is missing or empty; set Config.APIKey, Config.TokenProvider, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE")
 	}
 	if !isVisibleASCII(key) {
 		return nil, invalid("the API key must have only visible ASCII characters; check it for spaces and line breaks")
 	}
 	return reload.Constant(key), nil
+}
+
+// tokenProvider returns the provider with a check of its values, or nil.
+func (c Config) tokenProvider() func(context.Context) (string, error) {
+	if c.TokenProvider == nil {
+		return nil
+	}
+	return func(ctx context.Context) (string, error) {
+		token, err := c.TokenProvider(ctx)
+		if token = strings.TrimSpace(token); err == nil && (token == "" || !isVisibleASCII(token)) {
+			err = errors.New("it must return one token and nothing else")
+		}
+		return token, err
+	}
 }
 
 // rootCAs returns nil if no CA file applies.
@@ -144,15 +169,21 @@ func apiKeyParser() func([]byte) (string, error) {
 		if !isVisibleASCII(key) {
 			return "", errors.New("it must contain one API key and nothing else")
 		}
-		// Generated keys have one prefix and one length.
-		const prefix, length = "evk_", 62
-		isPartial := len(key) < length && (strings.HasPrefix(key, prefix) || strings.HasPrefix(prefix, key))
-		if isPartial && len(current) == length {
+		if isHalfWritten(key, current) {
 			return "", errors.New("it is half-written")
 		}
 		current = key
 		return key, nil
 	}
+}
+
+// isHalfWritten returns true if key is the start of a key or a JWT like previous. A JWT with a part of
+// its signature is not recognized: it gets 401, after which the file is read again.
+func isHalfWritten(key, previous string) bool {
+	startsWith := func(prefix string) bool { return strings.HasPrefix(key, prefix) || strings.HasPrefix(prefix, key) }
+	const length = 62 // Generated keys have one prefix and one length.
+	return startsWith("evk_") && len(key) < length && len(previous) == length ||
+		startsWith("eyJ") && !transport.IsJWT(key) && transport.IsJWT(previous)
 }
 
 func parseCAs(content []byte) (*x509.CertPool, error) {

@@ -24,7 +24,8 @@ var (
 	// ErrLockLost means that a lock or a session has ended or may have ended. The last work under
 	// the lock may have overlapped with another holder.
 	ErrLockLost = errors.New("evermind: lock lost")
-	// ErrUnauthorized means that the API key is unknown, expired or deleted.
+	// ErrUnauthorized means that the API key or token is unknown, expired or deleted, or that the token
+	// provider has failed.
 	ErrUnauthorized = errors.New("evermind: unauthorized")
 	// ErrQuotaExceeded means that the licence's quota is used up.
 	ErrQuotaExceeded = errors.New("evermind: quota exceeded")

@@ -119,14 +119,18 @@ func (w *watcher) selectLocks() error {
 func (w *watcher) next(ctx context.Context) ([]Event, error) {
 	var gap []Event
 	if w.cursor != "" {
-		events, err := w.poll(ctx)
+		events, err := w.poll(ctx, pollWindow)
+		if errors.Is(err, ErrUnauthorized) {
+			// A token can expire during a poll. Only the refusal of a request that does not wait is final.
+			events, err = w.poll(ctx, 0)
+		}
 		if e, ok := err.(*Error); !ok || e.Code != "cursor_gone" {
 			return slices.DeleteFunc(events, w.isInSnapshot), err
 		}
 		w.cursor, gap = "", []Event{{Type: EventLagged}}
 	}
 	// The cursor comes first, so that no change after the gap or the snapshot is missed.
-	if _, err := w.poll(ctx); err != nil || !w.options.Snapshot {
+	if _, err := w.poll(ctx, 0); err != nil || !w.options.Snapshot {
 		return gap, err
 	}
 	held, err := w.snapshot(ctx)
@@ -137,11 +141,10 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 }
 
 // poll advances the cursor. Without a cursor it only gets the current one.
-func (w *watcher) poll(ctx context.Context) ([]Event, error) {
-	query, call := maps.Clone(w.locks), transport.Call{}
+func (w *watcher) poll(ctx context.Context, window time.Duration) ([]Event, error) {
+	query, call := maps.Clone(w.locks), transport.Call{Window: window}
 	if w.cursor != "" {
 		query.Set("after", w.cursor)
-		call.Window = pollWindow
 	}
 	query.Set("wait", strconv.FormatInt(call.Window.Milliseconds(), 10))
 	for _, kind := range w.options.Types {

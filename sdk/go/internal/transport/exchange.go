@@ -23,10 +23,18 @@ func (f *flight) exchange() (*http.Response, []Reply) {
 		config.OnRetry(f.attempts[retried].call.ctx, endpoint, f.attempts[retried].reason)
 	}
 	apiKey := config.APIKey.Get()
+	if provider := f.lane.t.provider; provider != nil {
+		token, err := provider.get()
+		if err != nil {
+			return nil, slices.Repeat([]Reply{{Code: unauthorized, Message: "there is no token", Cause: err}}, len(f.attempts))
+		}
+		apiKey, f.tokenVersion = token.value, token.version
+	}
 	response, body, err := f.roundTrip(apiKey)
 	replies := f.parse(response, body, err)
 	isUnauthorized := func(r Reply) bool { return r.Status == http.StatusUnauthorized }
-	hasNewKey := slices.ContainsFunc(replies, isUnauthorized) && config.APIKey.Reload() != apiKey
+	hasNewKey := f.tokenVersion == 0 && slices.ContainsFunc(replies, isUnauthorized) &&
+		config.APIKey.Reload() != apiKey
 	for i := range replies {
 		replies[i].redact(apiKey)
 		replies[i].Async = f.attempts[i].prefersAsync

@@ -25,6 +25,8 @@ type flight struct {
 	attempts []*attempt
 	isBatch  bool
 	sent     clock.Moment
+	// The version of the provider's token, or 0. Only the flight's goroutine uses it.
+	tokenVersion int
 	// The context is cancelled only to abort the request. No parent refers to it.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -175,6 +177,7 @@ func (f *flight) judgeNode(replies []Reply) {
 	switch {
 	case n.isRemoved:
 		t.tasks.Go(n.closeIdle)
+	case replies[0].awaitsToken(): // The node got no request.
 	case replies[0].repeat == batchRefused:
 		f.lane.singlesUntil = clock.Mono() + singlesFor
 	case !failed:

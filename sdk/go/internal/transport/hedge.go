@@ -61,7 +61,7 @@ func (c *call) hedge(isLate bool) {
 		c.t.route(c.next(&unanswered))
 		return
 	}
-	c.failures, c.failure = 0, nil
+	c.failures, c.failure, c.refusedVersion = 0, nil, 0
 	if len(c.open) > 1 {
 		replaced := c.open[0]
 		time.AfterFunc(handover, func() {

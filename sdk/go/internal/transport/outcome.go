@@ -28,6 +28,8 @@ type history struct {
 	gone     *Reply  // A 410 from a node that no longer has the requested events.
 	failedAt []*node // Without duplicates.
 
+	refusedVersion int // The first of the provider's tokens that got 401, or 0.
+
 	wasCut     bool // The connection of a waiting request broke after a while.
 	uncertain  bool // An attempt may have taken effect.
 	reached    bool // An attempt under this client id may have reached the cluster.
@@ -38,6 +40,9 @@ type history struct {
 // receive handles the reply to an attempt. If the call needs a retry, it returns the least delay.
 func (c *call) receive(a *attempt, reply *Reply) (least time.Duration, retry bool) {
 	n := a.flight.lane.node
+	if reply.Status == http.StatusUnauthorized && c.t.provider != nil {
+		c.awaitToken(a.flight.tokenVersion, reply)
+	}
 	// A refusal can end just one part of a wait, if the process was paused when the next was due.
 	lapsed := reply.Code == "lock_held" && (a.part != c.part || a.part.endsWithin(0))
 	switch {

@@ -23,7 +23,7 @@ const (
 	OutcomeUnknown = "outcome_unknown"
 )
 
-const mismatch = "idempotency_mismatch"
+const mismatch, unauthorized = "idempotency_mismatch", "unauthorized"
 
 // repeatReason is a reason to send an operation to the same node again, at once and for no token.
 type repeatReason uint8
@@ -155,9 +155,12 @@ func (r *Reply) blamesNode() bool {
 	return r.foreign || r.Status == 0 || r.Status >= 500 || r.Status == http.StatusMisdirectedRequest
 }
 
+// awaitsToken returns true if the request needs a token that the provider may still return.
+func (r *Reply) awaitsToken() bool { return r.Code == unauthorized && r.Status == 0 }
+
 func (r *Reply) neverSent() bool {
 	var failure *net.OpError
-	return errors.As(r.Cause, &failure) && failure.Op == "dial" || r.untrusted()
+	return errors.As(r.Cause, &failure) && failure.Op == "dial" || r.untrusted() || r.awaitsToken()
 }
 
 // untrusted returns true if the peer has an invalid certificate, or does not speak TLS.

@@ -10,8 +10,17 @@ import (
 // No valid API key is shorter. Replacing a shorter text would garble error codes.
 const secretMin = 16
 
-// secretForm matches API keys, licence keys and session ids.
-var secretForm = regexp.MustCompile(`ev[kls]_[0-9A-Za-z]{16,}`)
+// The header of a JWT is a JSON object in Base64.
+const jwtPattern = `eyJ[\w-]+\.[\w-]+\.[\w-]+`
+
+var (
+	// secretForm matches API keys, licence keys, session ids and JWTs.
+	secretForm = regexp.MustCompile(`ev[kls]_[0-9A-Za-z]{16,}|` + jwtPattern)
+	jwtForm    = regexp.MustCompile(`^` + jwtPattern + `$`)
+)
+
+// IsJWT returns true if text has the three parts of a signed JWT.
+func IsJWT(text string) bool { return jwtForm.MatchString(text) }
 
 // HasSecret returns true if a part of text has the form of a secret.
 func HasSecret(text string) bool { return secretForm.MatchString(text) }
@@ -25,11 +34,17 @@ func (r *Reply) redact(apiKey string) {
 	clean := func(text string) string { return redact(text, apiKey) }
 	r.Code, r.Message, r.RequestID = clean(r.Code), clean(r.Message), clean(r.RequestID)
 	r.Body = []byte(clean(string(r.Body))) // The error of an acquire quotes its holder.
-	if r.Cause != nil {
-		if text := clean(r.Cause.Error()); text != r.Cause.Error() {
-			r.Cause = errors.New(text)
+	r.Cause = redactError(r.Cause, apiKey)
+}
+
+// redactError returns err itself, unless its text has a secret.
+func redactError(err error, key string) error {
+	if err != nil {
+		if text := redact(err.Error(), key); text != err.Error() {
+			return errors.New(text)
 		}
 	}
+	return err
 }
 
 func redact(text, key string) string {

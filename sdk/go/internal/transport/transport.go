@@ -26,6 +26,10 @@ import (
 type Config struct {
 	Endpoints []string
 	APIKey    *reload.Value[string]
+	// TokenProvider replaces APIKey. It needs OnProviderError, which gets the first of its
+	// consecutive errors.
+	TokenProvider   func(context.Context) (string, error)
+	OnProviderError func(error)
 	// Timeout is the default of [Call.Timeout].
 	Timeout   time.Duration
 	UserAgent string
@@ -43,6 +47,7 @@ type Config struct {
 // Transport is safe for concurrent use.
 type Transport struct {
 	config   Config
+	provider *provider // Nil without a token provider.
 	cluster  cluster
 	counters counters
 	tasks    tasks.Group
@@ -65,6 +70,9 @@ type Transport struct {
 // New returns a transport without connecting.
 func New(config Config) (*Transport, error) {
 	t := &Transport{config: config}
+	if config.TokenProvider != nil {
+		t.provider = &provider{t: t}
+	}
 	if err := t.addEndpoints(config.Endpoints); err != nil {
 		return nil, err
 	}
@@ -134,7 +142,7 @@ func (t *Transport) Closed() <-chan struct{} { return t.open.Done() }
 // Close fails all calls, which ends their requests, and closes all connections.
 func (t *Transport) Close() {
 	t.close()
-	t.tasks.Wait(time.Second) // The application's RoundTripper may ignore a cancellation.
+	t.tasks.Wait(time.Second) // The application's RoundTripper or provider may ignore a cancellation.
 	t.mu.Lock()
 	nodes := t.nodes
 	t.mu.Unlock()
