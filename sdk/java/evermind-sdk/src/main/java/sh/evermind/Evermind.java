@@ -7,8 +7,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLContext;
+import sh.evermind.errors.AuthenticationException;
 import sh.evermind.errors.EvermindException;
 import sh.evermind.errors.OutcomeUnknownException;
 import sh.evermind.events.LeaderObserver;
@@ -179,18 +181,33 @@ public final class Evermind extends Locker implements LockClient {
       return this;
     }
 
-    /** Sets the API key. The default is {@code EVERMIND_API_KEY}. */
+    /** Sets the API key, which may be a JWT. The default is {@code EVERMIND_API_KEY}. */
     public Builder apiKey(String apiKey) {
-      settings.apiKey = Reloadable.of(Arguments.token("the API key", apiKey, 1_024));
+      settings.apiKey = Reloadable.of(Settings.checkApiKey(apiKey));
       return this;
     }
 
     /**
-     * Reads the API key from a file, and again when that changes. The default is {@code
+     * Reads the API key or a JWT from a file, and again when that changes. The default is {@code
      * EVERMIND_API_KEY_FILE}, unless {@code EVERMIND_API_KEY} is set.
      */
     public Builder apiKeyFile(Path file) {
       settings.apiKey = Settings.apiKeyFile(file);
+      return this;
+    }
+
+    /**
+     * Sets a function that returns a JWT or an API key, and replaces {@link #apiKey} and {@link
+     * #apiKeyFile}. It is called for the first request, after a 401, and for the first request
+     * after half of a JWT's lifetime: in a thread of the client, at most once a second, and one
+     * call at a time. A call is interrupted if the client closes, or needs a token after 30 s.
+     *
+     * <p>After an exception, the previous token stays in use. A call without a valid token is
+     * retried until its time limit, and then throws an {@link AuthenticationException} with that
+     * exception as its cause.
+     */
+    public Builder tokenProvider(Callable<String> provider) {
+      settings.tokenProvider = Objects.requireNonNull(provider, "provider");
       return this;
     }
 
@@ -265,7 +282,7 @@ public final class Evermind extends Locker implements LockClient {
      */
     public Evermind build() {
       String owner = settings.resolveOwner();
-      Transport transport = settings.connect(settings.resolveApiKey());
+      Transport transport = settings.connect();
       return new Evermind(
           new Core(
               transport, settings.prefix, owner, settings.checksReentry, settings.releasesAsync));

@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
+import sh.evermind.errors.AuthenticationException;
 import sh.evermind.events.LockEvent;
 import sh.evermind.events.LockWatcher;
 import sh.evermind.events.WatchRequest;
@@ -53,8 +54,13 @@ final class Feed implements LockWatcher {
   @Override
   public LockEvent next() throws InterruptedException {
     while (unread.isEmpty()) {
-      var query = Map.of("after", cursor, "wait", String.valueOf(POLL.toMillis()));
-      JsonObject page = read("/v1/events", query, "cursor_gone");
+      JsonObject page;
+      try {
+        page = poll(POLL);
+      } catch (AuthenticationException e) {
+        // A token can expire during a poll. Only the refusal of a read that does not wait is final.
+        page = poll(Duration.ZERO);
+      }
       if (page == null) {
         restart();
       } else {
@@ -64,6 +70,11 @@ final class Feed implements LockWatcher {
       }
     }
     return unread.remove();
+  }
+
+  private JsonObject poll(Duration wait) throws InterruptedException {
+    var query = Map.of("after", cursor, "wait", String.valueOf(wait.toMillis()));
+    return read("/v1/events", query, "cursor_gone");
   }
 
   /** Starts at the present. The state changes only after all reads, which may be interrupted. */

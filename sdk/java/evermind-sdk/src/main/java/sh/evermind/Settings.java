@@ -17,13 +17,17 @@ import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.Arguments;
 import sh.evermind.internal.http.Reloadable;
+import sh.evermind.internal.http.Secrets;
 import sh.evermind.internal.http.Sender;
+import sh.evermind.internal.http.TokenProvider;
 import sh.evermind.internal.http.Transport;
 
 /** The options of a client. Options that are null come from the environment. */
@@ -34,9 +38,12 @@ final class Settings {
 
   private static final String KEY_PREFIX = "evk_";
   private static final int KEY_LENGTH = 62;
+  private static final String JWT_PREFIX = "eyJ";
+  private static final int TOKEN_LENGTH_MAX = 16_384;
 
   List<String> endpoints;
   Reloadable<String> apiKey;
+  Callable<String> tokenProvider;
   Reloadable<SSLContext> tls;
   Duration timeout = Duration.ofSeconds(3);
   boolean checksReentry = true;
@@ -62,18 +69,23 @@ final class Settings {
 
   private static String parseApiKey(byte[] content, String previous) {
     String key = checkApiKey(new String(content, StandardCharsets.UTF_8).strip());
-    // Generated keys have one length, so a shorter key is from a half-written file.
-    boolean isTruncated =
-        previous != null
-            && previous.startsWith(KEY_PREFIX)
-            && previous.length() == KEY_LENGTH
-            && key.length() < KEY_LENGTH
-            && (key.startsWith(KEY_PREFIX) || KEY_PREFIX.startsWith(key));
-    return isTruncated ? previous : key;
+    return previous != null && isHalfWritten(key, previous) ? previous : key;
   }
 
-  private static String checkApiKey(String key) {
-    return Arguments.token("the API key", key, 1_024);
+  private static boolean isHalfWritten(String key, String previous) {
+    if (Secrets.isJwt(previous)) {
+      // A part of a signature is not recognized. It gets 401, after which the file is read again.
+      return !Secrets.isJwt(key) && (key.startsWith(JWT_PREFIX) || JWT_PREFIX.startsWith(key));
+    }
+    // Generated keys have one length.
+    return previous.startsWith(KEY_PREFIX)
+        && previous.length() == KEY_LENGTH
+        && key.length() < KEY_LENGTH
+        && (key.startsWith(KEY_PREFIX) || KEY_PREFIX.startsWith(key));
+  }
+
+  static String checkApiKey(String key) {
+    return Arguments.token("the API key", key, TOKEN_LENGTH_MAX);
   }
 
   private static SSLContext trusting(byte[] pem) {
@@ -94,7 +106,7 @@ final class Settings {
     }
   }
 
-  Reloadable<String> resolveApiKey() {
+  private Reloadable<String> resolveApiKey() {
     String missing =
         "the API key is missing or empty; hint: set EVERMIND_API_KEY or EVERMIND_API_KEY_FILE, or use Builder.apiKey";
     return Optional.ofNullable(apiKey)
@@ -120,6 +132,19 @@ final class Settings {
     } catch (IOException | IllegalArgumentException e) {
       return null;
     }
+  }
+
+  /** Creates a transport with the token provider, or else the API key. */
+  Transport connect() {
+    Callable<String> provider = tokenProvider;
+    if (provider == null) {
+      return connect(resolveApiKey());
+    }
+    Transport transport = connect(Reloadable.of(null));
+    transport.useTokens(
+        () -> checkApiKey(Objects.requireNonNullElse(provider.call(), "").strip()),
+        TokenProvider.FETCH_MAX);
+    return transport;
   }
 
   /** Creates a transport, whose API key may be null. */

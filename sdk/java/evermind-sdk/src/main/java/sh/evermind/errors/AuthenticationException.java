@@ -1,6 +1,9 @@
 package sh.evermind.errors;
 
-/** The API key is missing, unknown or deleted ({@code unauthorized}). */
+/**
+ * The API key or token is missing, unknown, expired or deleted, or the token provider has failed
+ * ({@code unauthorized}).
+ */
 public final class AuthenticationException extends EvermindException {
   private static final long serialVersionUID = 1;
 

@@ -49,7 +49,8 @@ final class Attempt {
     failover.onSent(this);
   }
 
-  void complete(Reply reply) {
+  void complete(Reply raw) {
+    Reply reply = raw.status() == 401 ? failover.onRefusal(this, raw) : raw;
     if (exchange != null && reply.failure() != null && reply.failure().wasNeverSent()) {
       call.deliveries--;
     }

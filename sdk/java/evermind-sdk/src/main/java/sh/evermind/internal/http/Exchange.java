@@ -29,6 +29,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
   /** True if the leader has accepted the releases, and only their results are outstanding. */
   boolean isAccepted;
 
+  /** The version of the provider's token, or 0. */
+  long tokenVersion;
+
   private final Transport transport;
   private final Lane lane;
   private final Connection connection;
@@ -56,7 +59,7 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
 
   /** Sends the request and delivers its replies. It blocks, outside the monitor. */
   void run() {
-    Sender.Result result = transport.sender.send(connection, batch.encode(), this);
+    Sender.Result result = send();
     transport.monitor.run(() -> complete(result));
   }
 
@@ -132,6 +135,17 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
     return true;
   }
 
+  private Sender.Result send() {
+    if (transport.tokens == null) {
+      return transport.sender.send(connection, batch.encode(), this, null);
+    }
+    TokenProvider.Token token = transport.tokens.get();
+    tokenVersion = token.version();
+    return token.value() == null
+        ? new Sender.Result(Reply.failed(transport.tokens.pending("there is no token")), null, null)
+        : transport.sender.send(connection, batch.encode(), this, token.value());
+  }
+
   private void onAccepted(Connection.Response response) {
     if (!transport.sender.isFromAnotherCluster(response)) {
       isAccepted = true;
@@ -159,7 +173,9 @@ final class Exchange implements TimerGroup.Member, Connection.Listener {
       // After a restart of the node, each idle connection would cost a retry.
       lane.closeIdle();
     }
-    judgeNode(replies, result.response());
+    if (whole.failure() == null || !whole.failure().awaitsToken()) {
+      judgeNode(replies, result.response());
+    }
     for (int i = 0; i < replies.size(); i++) {
       Reply reply = replies.get(i);
       if (!batch.isSingle() && (reply.status() == 429 || reply.isQueued())) {

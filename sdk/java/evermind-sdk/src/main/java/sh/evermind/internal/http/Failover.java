@@ -135,6 +135,18 @@ final class Failover implements TimerGroup.Member {
     }
   }
 
+  /** Makes a 401 temporary, until a token that is newer than the first refused one gets it. */
+  Reply onRefusal(Attempt attempt, Reply reply) {
+    if (transport.tokens == null) {
+      return reply;
+    }
+    long version = attempt.exchange.tokenVersion;
+    transport.tokens.refuse(version);
+    return history.recordRefusal(version)
+        ? Reply.failed(transport.tokens.pending(reply.failure().message()))
+        : reply;
+  }
+
   /** Continues with single requests, at the same node, which may be keeping a queue position. */
   void repeatAlone(Attempt attempt, Reply reply) {
     attempts.remove(attempt);

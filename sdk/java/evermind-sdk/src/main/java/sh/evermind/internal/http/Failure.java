@@ -82,8 +82,14 @@ public record Failure(
     return status == 429 || UNAVAILABLE.contains(code) || is("internal") || wasNeverSent();
   }
 
+  /** Returns true if the request needs a token that the provider may still return. */
+  boolean awaitsToken() {
+    return is("unauthorized") && status == 0;
+  }
+
   boolean wasNeverSent() {
-    return cause instanceof ConnectException
+    return awaitsToken()
+        || cause instanceof ConnectException
         || cause instanceof NoRouteToHostException
         || cause instanceof UnknownHostException
         || isUntrusted();

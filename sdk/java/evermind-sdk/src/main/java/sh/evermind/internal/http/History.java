@@ -23,6 +23,9 @@ final class History {
 
   private boolean hasMismatched;
 
+  /** The first of the provider's tokens that got 401, or 0. */
+  private long refusedVersion;
+
   History(Call call) {
     this.call = call;
   }
@@ -47,11 +50,20 @@ final class History {
     isUncertain = true;
   }
 
+  /** Records a 401. Returns false if the provider has already replaced a token for this call. */
+  boolean recordRefusal(long tokenVersion) {
+    if (refusedVersion == 0) {
+      refusedVersion = tokenVersion;
+    }
+    return tokenVersion <= refusedVersion;
+  }
+
   /** Forgets the failures, which no longer explain a timeout. */
   void recordWaiting() {
     last = Failure.UNANSWERED;
     persistent = null;
     failedAt.clear();
+    refusedVersion = 0;
   }
 
   void record(Endpoint endpoint, Failure failure) {

@@ -3,9 +3,12 @@ package sh.evermind.internal.http;
 import java.util.regex.Pattern;
 
 /** Keeps secrets out of errors. Another server may repeat the request in its response. */
-final class Secrets {
-  /** Matches API keys, licence keys and session ids. */
-  private static final Pattern FORM = Pattern.compile("ev[kls]_[0-9A-Za-z]{16,}");
+public final class Secrets {
+  /** The header of a JWT is a JSON object in Base64. The look-behind keeps a search linear. */
+  private static final Pattern JWT = Pattern.compile("(?<![\\w-])eyJ[\\w-]+\\.[\\w-]+\\.[\\w-]+");
+
+  /** Matches API keys, licence keys, session ids and JWTs. */
+  private static final Pattern FORM = Pattern.compile("ev[kls]_[0-9A-Za-z]{16,}|" + JWT.pattern());
 
   /** No valid API key is shorter. Replacing a shorter text would garble error codes. */
   private static final int LENGTH_MIN = 16;
@@ -15,6 +18,11 @@ final class Secrets {
   /** Takes the API key or null, because a key that an operator has chosen has no prefix. */
   Secrets(String apiKey) {
     this.apiKey = apiKey;
+  }
+
+  /** Returns true if the text has the three parts of a signed JWT. */
+  public static boolean isJwt(String text) {
+    return JWT.matcher(text).matches();
   }
 
   String redact(String text) {

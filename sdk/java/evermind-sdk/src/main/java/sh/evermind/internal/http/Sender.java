@@ -39,15 +39,20 @@ public final class Sender {
     this.tls = tls;
   }
 
-  /** Blocks outside the monitor. Repeats the request once if it failed with an outdated file. */
-  Result send(Connection connection, Request request, Listener listener) {
-    String key = apiKey.get();
+  /**
+   * Blocks outside the monitor. Repeats the request once if it failed with an outdated file.
+   *
+   * @param token the replacement of the API key, or null
+   */
+  Result send(Connection connection, Request request, Listener listener, String token) {
+    Reloadable<String> source = token == null ? apiKey : Reloadable.of(token);
+    String key = source.get();
     SSLContext context = tls.get();
     Result result = send(connection, request, listener, key, context);
     boolean isOutdated =
-        (result.reply.status() == 401 && !Objects.equals(apiKey.reload(), key))
+        (result.reply.status() == 401 && !Objects.equals(source.reload(), key))
             || (result.reply.failedWith("untrusted_certificate") && tls.reload() != context);
-    return isOutdated ? send(connection, request, listener, apiKey.get(), tls.get()) : result;
+    return isOutdated ? send(connection, request, listener, source.get(), tls.get()) : result;
   }
 
   /** Sends a health check, without credentials. It blocks, and returns null without a response. */

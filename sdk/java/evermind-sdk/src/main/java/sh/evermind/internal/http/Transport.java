@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.concurrent.Callable;
 import java.util.function.Consumer;
 import sh.evermind.events.Telemetry;
 import sh.evermind.internal.runtime.Monitor;
@@ -28,6 +29,9 @@ public final class Transport {
   /** The lanes whose queue waits for a worker or a token. */
   final TimerGroup<Lane> blockedLanes = new TimerGroup<>(monitor);
 
+  /** The replacement of the sender's API key, or null. */
+  TokenProvider tokens;
+
   Endpoints endpoints;
   private final List<URI> urls;
   private final Collection<ClientId> ids = new LinkedHashSet<>();
@@ -41,6 +45,11 @@ public final class Transport {
     this.timeout = timeout;
     reporter = new Reporter(monitor.pools, telemetry);
     endpoints = new Endpoints(this, this.urls);
+  }
+
+  /** Replaces the sender's API key with the tokens of a provider, before the first call. */
+  public void useTokens(Callable<String> provider, Duration fetchMax) {
+    tokens = new TokenProvider(this, provider, fetchMax);
   }
 
   /**
@@ -98,6 +107,9 @@ public final class Transport {
     isClosed = true;
     beginClose();
     disconnect();
+    if (tokens != null) {
+      tokens.close();
+    }
   }
 
   private boolean refuses(Call call) {

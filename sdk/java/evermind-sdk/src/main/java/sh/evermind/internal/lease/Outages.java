@@ -33,6 +33,8 @@ public final class Outages {
   private static boolean isTemporary(EvermindException e) {
     return switch (e.code()) {
       case "unreachable", "outcome_unknown", "lock_held", "lock_lost", "grant_ended" -> true;
+      // The token provider has failed.
+      case "unauthorized" -> e.status() == 0;
       default -> e.status() >= 429 || e.status() == 421 || e.status() == 408;
     };
   }
