@@ -288,6 +288,9 @@ impl Run<'_> {
         let (request, within) = match (http.line.split_once(' '), &http.body) {
             (Some(("GET", target)), None) => (Request::get(target), None),
             (Some(("DELETE", target)), None) => (Request::new("DELETE", target), Some(0.0)),
+            (Some(("DELETE", target)), Some(body)) => {
+                (Request::json_by("DELETE", target, body), Some(0.0))
+            }
             (Some(("POST", target)), Some(body)) => (Request::json(target, body), Some(0.0)),
             _ => bail!("expected GET, DELETE, or POST with a body"),
         };
