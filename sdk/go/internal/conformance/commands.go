@@ -13,7 +13,7 @@ type command struct {
 	ID, Op, Of, Until, Inside, Session    string
 	APIKey, LicenceKey, TraceParent       string
 	Key, Prefix, UUID, Mode, Value, After string
-	Outcome, OutcomeMessage               string
+	Outcome, OutcomeMessage, TokenFile    string
 	Endpoints, Keys, AnyOf                []string
 	MaxHold, By, TTL, Timeout             float64
 	Lease, Wait                           any
@@ -78,6 +78,12 @@ func (d *driver) configure(c *command) evermind.Config {
 		TraceParent: func(context.Context) string { return c.TraceParent },
 	}
 	config.DisableAsyncRelease = c.AsyncRelease != nil && !*c.AsyncRelease
+	if c.TokenFile != "" {
+		config.TokenProvider = func(context.Context) (string, error) {
+			token, err := os.ReadFile(c.TokenFile)
+			return string(token), err
+		}
+	}
 	if c.Telemetry {
 		config.Hook = func(_ context.Context, event evermind.HookEvent) {
 			d.write(c, "telemetry", fields{
