@@ -59,6 +59,7 @@ record Command(JsonObject fields) {
       switch (name) {
         case "endpoints" -> builder.endpoints(texts(name));
         case "apiKey" -> builder.apiKey(text(name));
+        case "tokenFile" -> builder.tokenProvider(() -> Files.readString(Path.of(text(name))));
         case "timeout" -> builder.timeout(time(name));
         case "prefix" -> builder.prefix(text(name));
         case "reentryCheck" -> builder.reentryCheck(fields.getBoolean(name));

@@ -14,7 +14,7 @@ import sh.evermind.Evermind;
  *
  * @param baseUrl URLs of the nodes. The default is the nodes of "evermind dev".
  * @param apiKey API key. It overrides the API key file.
- * @param apiKeyFile Path of a file with the API key, which is read again when it changes.
+ * @param apiKeyFile Path of a file with the API key or a JWT, which is read again when it changes.
  * @param caFile Path of the trusted CA certificates (PEM). The default is the JVM's trust store.
  * @param prefix Text that is prepended to every key.
  * @param owner Label that other clients see, 1 to 128 bytes. The default is user@host:pid.
