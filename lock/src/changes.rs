@@ -22,6 +22,7 @@ pub struct Changes {
     pub(crate) licences: Changed<LicenceId>,
     pub(crate) clients: Changed<ClientKey>,
     pub(crate) key_terms: Changed<KeyId>,
+    pub(crate) trust_rules: Changed<KeyId>,
     pub(crate) audit: Changed<AuditId>,
     pub(crate) descriptions: Changed<ClaimId>,
     pub(crate) forced_releases: Changed<ClaimId>,
@@ -44,6 +45,7 @@ impl Changes {
             + self.licences.len()
             + self.clients.len()
             + self.key_terms.len()
+            + self.trust_rules.len()
             + self.audit.len()
             + self.descriptions.len()
             + self.forced_releases.len()
@@ -98,6 +100,7 @@ impl Changes {
             .chain(digests)
             .chain(self.roster.then_some(RecordKey::Roster))
             .chain(self.logouts.keys().copied().map(RecordKey::Logouts))
+            .chain(self.trust_rules.keys().copied().map(RecordKey::TrustRule))
     }
 }
 

@@ -82,6 +82,9 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
                 .issue_key(licence, hash, Some(terms), state.wall_ms);
             return created.map(Outcome::ApiKeyCreated);
         }
+        Action::CreateTrustRule(create) => {
+            return accounts::create_trust_rule(t, *create).map(Outcome::ApiKeyCreated);
+        }
         Action::BeginAudit(entry) => {
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }

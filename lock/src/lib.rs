@@ -87,9 +87,10 @@ mod transition;
 pub use format::record;
 pub use model::{
     audit, claim, cluster_version, command, conditional, description, details, key_set, key_terms,
-    licence, limits, lineage, lock_event, logout, member, metering, names, outcome, session, view,
+    licence, limits, lineage, lock_event, logout, member, metering, names, outcome, session,
+    trust_rule, view,
 };
-pub(crate) use model::{client_operation, ids, job_outcome, request};
+pub(crate) use model::{client_operation, ids, job_outcome, pattern, request};
 
 /// A deliberate use of a forbidden API: clippy fails here if the lints above stop detecting it.
 #[cfg(all(clippy, not(test)))]

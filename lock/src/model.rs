@@ -21,6 +21,8 @@ pub mod member;
 pub mod metering;
 pub mod names;
 pub mod outcome;
+pub(crate) mod pattern;
 pub(crate) mod request;
 pub mod session;
+pub mod trust_rule;
 pub mod view;

@@ -114,6 +114,8 @@
 //! | `release-ignores-value` | a Redis client that releases after a failed try | M W0 |
 //! | `delete-ends-native-grant` | `DEL` on a lock that was acquired over HTTP | M W3 |
 //! | `unknown-outcome-as-null` | a Redis client at a node that loses its leader | W0 W3 |
+//! | `rule-lost-over-snapshot` | a node that restarts or installs a snapshot while a trust rule exists | W5 |
+//! | `expired-token-cached` | a token that a node has verified, and that is sent again after its expiry | a scripted client |
 
 use std::fmt;
 use std::hint::black_box;
@@ -248,6 +250,8 @@ mutants! {
     ReleaseIgnoresValue = "release-ignores-value": "`DELEX IFEQ` ends a grant with any value";
     DeleteEndsNativeGrant = "delete-ends-native-grant": "`DEL` ends a grant that has no value";
     UnknownOutcomeAsNull = "unknown-outcome-as-null": "a Redis command whose outcome is unknown is answered with null";
+    RuleLostOverSnapshot = "rule-lost-over-snapshot": "loading a snapshot drops the trust rules, and keeps their API keys";
+    ExpiredTokenCached = "expired-token-cached": "a node accepts a token from its cache without checking the expiry again";
 }
 
 impl Mutant {

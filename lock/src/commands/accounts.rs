@@ -1,12 +1,12 @@
 //! Changes to licences and API keys. Invalidating a key cancels its waits.
 
-use crate::command::UpdateLicence;
+use crate::command::{CreateTrustRule, UpdateLicence};
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal, RevokeReason};
 use crate::transition::Transition;
 
-type Result = std::result::Result<(), Refusal>;
+type Result<T = ()> = std::result::Result<T, Refusal>;
 
 pub(super) fn update_licence(t: &mut Transition<'_>, update: UpdateLicence) -> Result {
     // The licence's expiry cancelled these waits. They must be removed before a renewal, or a later
@@ -60,6 +60,19 @@ pub(super) fn delete_by_id(t: &mut Transition<'_>, licence: LicenceId, key: KeyI
     let deleted = t.state.accounts.delete_key_by_id(licence, key)?;
     end_waits(t, deleted);
     Ok(())
+}
+
+pub(super) fn create_trust_rule(t: &mut Transition<'_>, create: CreateTrustRule) -> Result<KeyId> {
+    let licence = create.licence;
+    let replaces = create.replaces;
+    let key = t
+        .state
+        .accounts
+        .create_trust_rule(create, t.state.wall_ms)?;
+    if let Some(old) = replaces.filter(|old| *old != key) {
+        delete_by_id(t, licence, old)?;
+    }
+    Ok(key)
 }
 
 fn end_waits(t: &mut Transition<'_>, deleted: Option<KeyId>) {

@@ -74,6 +74,7 @@ enum Tag {
     ReleaseWithList,
     IssueApiKey,
     Conditional,
+    CreateTrustRule,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -106,6 +107,7 @@ impl Action {
             Self::RewindDate(_)
             | Self::LogOut(..)
             | Self::IssueApiKey { .. }
+            | Self::CreateTrustRule(_)
             | Self::Conditional(_) => {
                 return CLUSTER_VERSION_3;
             }
@@ -199,6 +201,7 @@ impl Serialize for Action {
                 let keys = c.keys.as_slice();
                 (Tag::Conditional, c.caller, keys, &c.expected, &c.effect).serialize(s)
             }
+            Self::CreateTrustRule(value) => (Tag::CreateTrustRule, value).serialize(s),
             Self::Session(command) => write_session(s, command),
             Self::Expire => Tag::Expire.serialize(s),
             Self::EndHoldOff => Tag::EndHoldOff.serialize(s),
@@ -343,6 +346,7 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 expected: next(f)?,
                 effect: next(f)?,
             }),
+            Tag::CreateTrustRule => Action::CreateTrustRule(next(f)?),
             Tag::Session => Action::Session(Box::new(read_session(f)?)),
             Tag::Expire => Action::Expire,
             Tag::EndHoldOff => Action::EndHoldOff,

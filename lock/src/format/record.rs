@@ -1,6 +1,7 @@
 //! The records that checkpoints and snapshots store.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -32,6 +33,7 @@ use crate::state::locks::hold_off::HoldOff;
 pub use crate::state::locks::lock::Lock;
 pub use crate::state::locks::pinned_limits::PinnedLimit;
 pub use crate::state::roster::Roster;
+use crate::trust_rule::TrustRule;
 
 /// The key of a stored record. Keys are ordered, so that checkpoints are deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,6 +76,8 @@ pub enum RecordKey {
     Lineage,
     /// The ended console logins of a tenant, or of the operators.
     Logouts(LoginGroup),
+    /// The trust rule of an API key.
+    TrustRule(KeyId),
 }
 
 impl RecordKey {
@@ -81,7 +85,7 @@ impl RecordKey {
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
             Self::IdempotencyDigest(_) | Self::Roster => CLUSTER_VERSION_2,
-            Self::Lineage | Self::Logouts(_) => CLUSTER_VERSION_3,
+            Self::Lineage | Self::Logouts(_) | Self::TrustRule(_) => CLUSTER_VERSION_3,
             _ => CLUSTER_VERSION_1,
         }
     }
@@ -118,6 +122,7 @@ pub enum Record {
     Roster(Roster),
     Lineage(Lineage),
     Logouts(Logouts),
+    TrustRule(Arc<TrustRule>),
 }
 
 impl Record {
@@ -136,7 +141,7 @@ impl Record {
             | Self::Session(_)
             | Self::PinnedLimit(_)
             | Self::Roster(_) => CLUSTER_VERSION_2,
-            Self::Lineage(_) | Self::Logouts(_) => CLUSTER_VERSION_3,
+            Self::Lineage(_) | Self::Logouts(_) | Self::TrustRule(_) => CLUSTER_VERSION_3,
             _ => CLUSTER_VERSION_1,
         }
     }
@@ -164,6 +169,7 @@ enum Tag {
     Roster,
     Lineage,
     Logouts,
+    TrustRule,
 }
 
 impl Serialize for Record {
@@ -188,6 +194,7 @@ impl Serialize for Record {
             Self::Roster(value) => (Tag::Roster, value).serialize(s),
             Self::Lineage(value) => (Tag::Lineage, value).serialize(s),
             Self::Logouts(value) => (Tag::Logouts, value).serialize(s),
+            Self::TrustRule(value) => (Tag::TrustRule, value).serialize(s),
         }
     }
 }
@@ -229,6 +236,7 @@ impl<'de> Visitor<'de> for RecordVisitor {
             Tag::Roster => Record::Roster(next(f)?),
             Tag::Lineage => Record::Lineage(next(f)?),
             Tag::Logouts => Record::Logouts(next(f)?),
+            Tag::TrustRule => Record::TrustRule(next(f)?),
         })
     }
 }

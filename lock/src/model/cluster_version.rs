@@ -29,6 +29,6 @@ pub const CLUSTER_VERSION_MAX: ClusterVersion = 3;
 pub const CLUSTER_VERSION_1: ClusterVersion = 1;
 /// The cluster version that adds lock options, sessions, and fair shares for tenants.
 pub const CLUSTER_VERSION_2: ClusterVersion = 2;
-/// The cluster version that adds pools, long locks, the outcomes of jobs, grants with values, a
-/// cluster's lineage, date corrections and console logouts, and keeps tenants further apart.
+/// The cluster version that adds pools, long locks, the outcomes of jobs, grants with values, trust
+/// rules, a cluster's lineage, date corrections and console logouts, and keeps tenants further apart.
 pub const CLUSTER_VERSION_3: ClusterVersion = 3;

@@ -24,6 +24,7 @@ pub use crate::member::{
 use crate::names::{AuditText, Holder, IdentityId, LicenceName, NodeName, Reason, Resource};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{CloseSession, SessionCommand, SessionStep};
+pub use crate::trust_rule::CreateTrustRule;
 
 /// The leader's clocks when it proposed an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,6 +223,8 @@ pub enum Action {
     },
     /// Compares the values of locks, and grants, extends or releases them.
     Conditional(Conditional),
+    /// Creates an API key that has a trust rule in place of a secret, or replaces one.
+    CreateTrustRule(Box<CreateTrustRule>),
 }
 
 impl Action {
@@ -265,6 +268,7 @@ impl Action {
             Action::LogOut(..) => "log-out",
             Action::IssueApiKey { .. } => "issue-api-key",
             Action::Conditional(_) => "conditional",
+            Action::CreateTrustRule(_) => "create-trust-rule",
         }
     }
 

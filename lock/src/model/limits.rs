@@ -138,6 +138,14 @@ pub const LICENCES_MAX: usize = 16_384;
 pub const API_KEYS_MAX: usize = 65_536;
 /// Maximum API keys of one licence.
 pub const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
+/// Maximum trust rules in total. They also count as API keys.
+pub const TRUST_RULES_MAX: usize = 1_024;
+/// Maximum bytes in the issuer, the audience, a claim name or a pattern of a trust rule.
+pub const TRUST_TEXT_BYTES_MAX: usize = 512;
+/// Maximum claim patterns of a trust rule, besides the subject.
+pub const CLAIMS_PER_TRUST_RULE_MAX: usize = 8;
+/// Maximum bytes in the CA certificates or the inline keys of a trust rule.
+pub const KEY_SOURCE_BYTES_MAX: usize = 16 << 10;
 /// Number of deleted API keys that each licence remembers, to make deletion idempotent. A built-in
 /// licence remembers up to [`API_KEYS_PER_LICENCE_MAX`] instead, because its deleted keys may still
 /// be listed in the node configuration and must not be added again.

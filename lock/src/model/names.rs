@@ -120,6 +120,12 @@ name!(
     |text| (1..=KEY_NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 );
 name!(
+    /// An issuer, an audience or a claim name: 1 to 512 bytes of UTF-8, no control characters.
+    TrustText,
+    TrustText,
+    crate::pattern::is_trust_text
+);
+name!(
     /// A text field of an audit event: up to 512 bytes of UTF-8, no control characters.
     AuditText,
     AuditText,

@@ -225,6 +225,14 @@ pub enum Refusal {
         /// extension would exceed the maximum hold time that the acquire requested.
         writer: Option<u64>,
     },
+    /// Another licence has a trust rule with this issuer and audience, or this licence has a rule
+    /// that matches the same tokens.
+    TrustRuleConflict {
+        /// The licence of the existing rule.
+        licence: LicenceId,
+        /// The API key of the existing rule.
+        key: KeyId,
+    },
 }
 
 /// The access right that an API key lacks.
@@ -368,6 +376,9 @@ pub enum Limit {
     /// The deduplication records that a tenant's quotas allow: see
     /// [`crate::limits::REQUEST_RECORDS_MIN`].
     RequestRecords,
+    /// The cluster has too many trust rules ([`crate::limits::TRUST_RULES_MAX`]), or the rule is too
+    /// large.
+    TrustRules,
 }
 
 /// An effect of a log entry on an earlier acquire request that is still waiting.

@@ -14,11 +14,13 @@ use crate::limits::{
 use crate::metering::Bill;
 use crate::names::{IdentityId, Key};
 use crate::outcome::{Missing, Refusal};
+use crate::trust_rule::TrustRules;
 
 mod index;
 mod keys;
 mod licences;
 pub(crate) mod revocations;
+mod trust_rules;
 
 use index::Index;
 
@@ -31,12 +33,14 @@ pub(crate) struct Accounts {
     licences: CowMap<LicenceId, Licence>,
     api_keys: CowMap<KeyHash, ApiKey>,
     key_terms: CowMap<KeyId, KeyTerms>,
+    trust_rules: TrustRules,
     next_licence: u64,
     next_key: u64,
     index: Index,
     pub(crate) changed_licences: Changed<LicenceId>,
     pub(crate) changed_api_keys: Changed<KeyHash>,
     pub(crate) changed_key_terms: Changed<KeyId>,
+    pub(crate) changed_trust_rules: Changed<KeyId>,
 }
 
 pub(crate) struct Caller {
@@ -87,12 +91,23 @@ impl Accounts {
             licences,
             api_keys,
             key_terms,
+            trust_rules: TrustRules::default(),
             next_licence,
             next_key,
             changed_licences: Changed::default(),
             changed_api_keys: Changed::default(),
             changed_key_terms: Changed::default(),
+            changed_trust_rules: Changed::default(),
         }
+    }
+
+    pub(crate) fn with_trust_rules(mut self, trust_rules: TrustRules) -> Self {
+        self.trust_rules = trust_rules;
+        self
+    }
+
+    pub(crate) fn trust_rules(&self) -> &TrustRules {
+        &self.trust_rules
     }
 
     pub(crate) fn licences(&self) -> &CowMap<LicenceId, Licence> {
@@ -234,6 +249,10 @@ impl Accounts {
         })
     }
 
+    pub(crate) fn find_key_by_id(&self, id: KeyId, wall_ms: u64) -> Option<FoundKey> {
+        self.find_key(&self.index.keys.get(&id)?.hash, wall_ms)
+    }
+
     /// Checks that an API key exists and has not expired, and that its licence is active.
     pub(crate) fn check_key(&self, id: KeyId, wall_ms: u64) -> Result<(), Refusal> {
         let known = self.index.keys.get(&id).ok_or(Refusal::Unauthorized)?;
@@ -341,6 +360,6 @@ impl Accounts {
                 "a licence has too many API keys"
             );
         }
-        Ok(())
+        self.check_trust_rules()
     }
 }

@@ -19,6 +19,7 @@ impl LockTable {
             clients: take(&mut state.requests.clients.changed),
             api_keys: take(&mut state.accounts.changed_api_keys),
             key_terms: take(&mut state.accounts.changed_key_terms),
+            trust_rules: take(&mut state.accounts.changed_trust_rules),
             audit: take(&mut state.audit_log.changed),
             descriptions: take(&mut state.descriptions.changed),
             forced_releases: take(&mut state.forced_releases.changed),

@@ -14,6 +14,7 @@ use crate::names::{Holder, IdentityId, NodeName, Resource};
 use crate::outcome::{Granted, Refusal};
 use crate::state::locks::grant::{Grant, remaining_ms};
 use crate::state::locks::waiter::Waiter;
+use crate::trust_rule::TrustRules;
 use crate::view::{GRANTS_SHOWN_MAX, LockView, PAGE_BYTES, WaiterView, WaitersPage, shown_bytes};
 
 /// The state of one acquire request. A node reads this after installing a Raft snapshot, because it
@@ -91,6 +92,16 @@ impl LockTable {
     /// Returns the API key with this hash; `None` if it is unknown or deleted.
     pub fn api_key(&self, hash: &KeyHash) -> Option<FoundKey> {
         self.state.accounts.find_key(hash, self.wall_ms())
+    }
+
+    /// Returns the API key with this id; `None` if it is unknown or deleted.
+    pub fn api_key_by_id(&self, id: KeyId) -> Option<FoundKey> {
+        self.state.accounts.find_key_by_id(id, self.wall_ms())
+    }
+
+    /// Returns the trust rules of all licences.
+    pub fn trust_rules(&self) -> &TrustRules {
+        self.state.accounts.trust_rules()
     }
 
     /// Returns the id of the oldest audit event, and up to `limit` events after the id `after`. If

@@ -14,6 +14,7 @@ use crate::record::{ClaimId, Record, RecordKey};
 use crate::state::accounts::revocations::Revocations;
 use crate::state::dedup::clients::LogGap;
 use crate::state::sessions::end_ms;
+use crate::trust_rule::TrustRules;
 
 /// The parameters of a restore from a backup. The caller supplies them, as the table has no clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +80,7 @@ impl Frozen {
                     licence.remember_deleted(key.id, hash);
                 }
             }
+            self.trust_rules = TrustRules::default();
             self = self.with_admitted_names([]);
         }
         self.lineage = lineage;
@@ -202,6 +204,7 @@ impl Frozen {
                 Record::Idempotency(_)
                 | Record::ApiKey(_)
                 | Record::KeyTerms(_)
+                | Record::TrustRule(_)
                 | Record::Audit(_)
                 | Record::PinnedLimit(_)
                 | Record::Lineage(_)

@@ -36,6 +36,7 @@ use crate::state::locks::multi_key::add_copies;
 use crate::state::locks::pinned_limits::PinnedLimits;
 use crate::state::logouts::LogoutLists;
 use crate::state::sessions::Sessions;
+use crate::trust_rule::TrustRules;
 
 /// An error in restoring a table from records.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,6 +72,7 @@ pub struct Frozen {
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     clients: CowMap<ClientKey, ClientRecord>,
     pub(super) key_terms: CowMap<KeyId, KeyTerms>,
+    pub(super) trust_rules: TrustRules,
     audit: CowMap<AuditId, AuditEvent>,
     pub(super) descriptions: CowMap<ClaimId, Description>,
     forced_releases: Arc<BTreeMap<ClaimId, ForcedRelease>>,
@@ -98,6 +100,7 @@ impl Frozen {
         let nodes = Arc::unwrap_or_clone(self.node_records);
         let forced = Arc::unwrap_or_clone(self.forced_releases);
         let reserved = Arc::unwrap_or_clone(self.reserved_nodes);
+        let rules = Arc::unwrap_or_clone(self.trust_rules);
         let node = |record| R::Node(Arc::unwrap_or_clone(record));
         let locks = self.locks.into_entries().map(|(resource, lock)| {
             let stored = SharedLock::unwrap_or_clone(lock).without_copies(&resource);
@@ -128,6 +131,7 @@ impl Frozen {
             .chain(roster)
             .chain(lineage)
             .chain(wrap(self.logouts.into_entries(), K::Logouts, R::Logouts))
+            .chain(wrap(rules, K::TrustRule, R::TrustRule))
     }
 
     /// Returns the record with this key, if there is one.
@@ -155,6 +159,7 @@ impl Frozen {
             RecordKey::Member(node) => self.members.get(node).cloned().map(Record::Member),
             RecordKey::Client(key) => self.clients.get(key).cloned().map(Record::Client),
             RecordKey::KeyTerms(id) => self.key_terms.get(id).cloned().map(Record::KeyTerms),
+            RecordKey::TrustRule(id) => self.trust_rules.get(id).cloned().map(Record::TrustRule),
             RecordKey::Logouts(group) => self.logouts.get(group).cloned().map(Record::Logouts),
             RecordKey::Audit(id) => self.audit.get(id).cloned().map(Record::Audit),
             RecordKey::Description(id) => {
@@ -191,6 +196,7 @@ impl Frozen {
             + self.members.len()
             + self.clients.len()
             + self.key_terms.len()
+            + self.trust_rules.len()
             + self.audit.len()
             + self.descriptions.len()
             + self.forced_releases.len()
@@ -243,6 +249,7 @@ impl LockTable {
             licences: state.accounts.licences().clone(),
             api_keys: state.accounts.api_keys().clone(),
             key_terms: state.accounts.key_terms().clone(),
+            trust_rules: Arc::clone(state.accounts.trust_rules()),
             audit: state.audit_log.events().clone(),
             descriptions: state.descriptions.records().clone(),
             forced_releases: Arc::clone(state.forced_releases.records()),
@@ -355,6 +362,11 @@ impl Frozen {
             (RecordKey::KeyTerms(id), Record::KeyTerms(terms)) => {
                 self.key_terms.insert(id, terms).is_some()
             }
+            (RecordKey::TrustRule(id), Record::TrustRule(rule)) => {
+                crate::mutant!(RuleLostOverSnapshot: return Ok(()));
+                let rules = Arc::make_mut(&mut self.trust_rules);
+                rules.insert(id, rule).is_some()
+            }
             (RecordKey::Logouts(group), Record::Logouts(logouts)) => {
                 self.logouts.insert(group, logouts).is_some()
             }
@@ -426,7 +438,8 @@ impl Frozen {
                 meta.next_licence,
                 meta.next_key,
                 meta.wall_ms,
-            ),
+            )
+            .with_trust_rules(self.trust_rules),
             revocations: meta.revocations,
             cluster: Cluster::restore(self.members, self.reserved_nodes, meta.cluster, self.roster),
             hold_off: meta.hold_off,

@@ -4,7 +4,7 @@ use crate::limits::{
     AUDIT_TEXT_BYTES_MAX, HOLDER_BYTES_MAX, IDENTITY_BYTES_MAX, KEY_BYTES_MAX, KEY_NAME_BYTES_MAX,
     KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX, LICENCE_NAME_BYTES_MAX, METADATA_BYTES_MAX,
     NODE_NAME_BYTES_MAX, OUTCOME_MESSAGE_BYTES_MAX, OWNER_BYTES_MAX, REASON_BYTES_MAX,
-    VALUE_BYTES_MAX,
+    TRUST_TEXT_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
 /// An invalid name. The message states the allowed format.
@@ -33,6 +33,9 @@ pub enum NameError {
     /// The name of an API key is 1 to 128 bytes of UTF-8 without control characters.
     #[error("must be 1 to {KEY_NAME_BYTES_MAX} bytes of UTF-8 without control characters")]
     KeyName,
+    /// An issuer, an audience or a claim name is 1 to 512 bytes of UTF-8 without control characters.
+    #[error("must be 1 to {TRUST_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
+    TrustText,
     /// A text field of an audit event is up to 512 bytes of UTF-8 without control characters.
     #[error("must be up to {AUDIT_TEXT_BYTES_MAX} bytes of UTF-8 without control characters")]
     AuditText,

@@ -1,5 +1,7 @@
 //! Creation and deletion of API keys.
 
+use std::sync::Arc;
+
 use super::Accounts;
 use crate::ids::{KeyHash, KeyId, LicenceId};
 use crate::key_terms::KeyTerms;
@@ -171,6 +173,10 @@ impl Accounts {
         if let Some(known) = self.index.remove_key(id) {
             self.api_keys.remove(&known.hash);
             self.changed_api_keys.insert(known.hash);
+            if self.trust_rules.contains_key(&id) {
+                Arc::make_mut(&mut self.trust_rules).remove(&id);
+                self.changed_trust_rules.insert(id);
+            }
             if let Some(terms) = self.key_terms.remove(&id) {
                 self.changed_key_terms.insert(id);
                 let expires_ms = terms.expires_ms;

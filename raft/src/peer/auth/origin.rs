@@ -75,6 +75,7 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::AddApiKey { .. }
         | Action::CreateApiKey { .. }
         | Action::IssueApiKey { .. }
+        | Action::CreateTrustRule(_)
         | Action::DeleteApiKey { .. }
         | Action::DeleteApiKeyById { .. }
         | Action::AddMember(_)
