@@ -22,4 +22,5 @@ pub(crate) mod query;
 pub(crate) mod refusals;
 pub(crate) mod secrets;
 pub(crate) mod session;
+pub(crate) mod trust_rules;
 mod wait;

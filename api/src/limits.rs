@@ -13,6 +13,8 @@ pub(crate) const READ_BUFFER_BYTES_MAX: usize = HEAD_BYTES_MAX + 1024;
 pub(crate) const HEADERS_MAX: usize = 100;
 /// The maximum length of an API key, a licence key or an admin token.
 pub(crate) const SECRET_BYTES_MAX: usize = 256;
+/// The maximum length of a JSON Web Token.
+pub(crate) const TOKEN_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const REQUEST_ID_BYTES_MAX: usize = 128;
 /// The maximum number of pipelined bytes that are buffered while a request is being served. Once
 /// the buffer is full, the request must finish within [`AHEAD_TIMEOUT`].

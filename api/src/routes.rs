@@ -20,6 +20,7 @@ pub(crate) mod pages;
 pub(crate) mod read;
 pub(crate) mod session_admin;
 pub(crate) mod sessions;
+pub(crate) mod trust_rules;
 
 use std::sync::Arc;
 
@@ -101,6 +102,7 @@ documented_routes! {
         get(licences::show), patch(licences::update), delete(licences::revoke);
     "/admin/licences/{id}/keys" => post(keys::issue);
     "/admin/licences/{id}/keys/{key}" => delete(licences::delete_key);
+    "/admin/licences/{id}/trust-rules" => post(trust_rules::create);
     "/admin/licences/{id}/usage" => get(licences::usage);
     "/admin/locks/{identity}" =>
         get(lock_admin::locks), patch(lock_admin::set_limit), delete(lock_admin::release);

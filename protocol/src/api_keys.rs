@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lock_responses::LockInfo;
 use crate::metadata::Metadata;
+use crate::trust_rules::TrustRule;
 
 /// A request to create an API key. By default the key can acquire and read all locks of its
 /// tenant, and does not expire.
@@ -139,4 +140,8 @@ pub struct ApiKeyInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub permissions: Vec<String>,
+    /// The tokens that act as this key. Absent if the key has a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub trust_rule: Option<TrustRule>,
 }

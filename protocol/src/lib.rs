@@ -37,6 +37,7 @@ mod schema;
 mod sessions;
 mod statistics;
 mod string_enum;
+mod trust_rules;
 mod wait;
 
 pub use api_keys::*;
@@ -58,4 +59,5 @@ pub use metadata::*;
 pub use problem::*;
 pub use sessions::*;
 pub use statistics::*;
+pub use trust_rules::*;
 pub use wait::*;

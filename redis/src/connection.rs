@@ -97,7 +97,8 @@ fn refuse<B: Backend, S: Socket>(session: &mut Session<B, S>, problem: &Problem)
 /// subscriptions.
 ///
 /// A client with a key may be idle for ever: many libraries fail a release on a pooled connection
-/// that was closed. At the connection limit, idle connections are evicted.
+/// that was closed. At the connection limit, idle connections are evicted. A client with a
+/// token is disconnected when the token expires.
 async fn receive<B: Backend, S: Socket>(
     session: &mut Session<B, S>,
     input: &mut Vec<u8>,
@@ -106,6 +107,8 @@ async fn receive<B: Backend, S: Socket>(
     let limits = listener.gateway.limits();
     let has_key = session.client.tenant().is_some();
     let mut deadline = (!has_key).then(|| Instant::now() + limits.unauthenticated_idle_timeout);
+    let expires_in = session.client.expires_in();
+    let expiry = expires_in.and_then(|left| Instant::now().checked_add(left));
     while matches!(resp::parse(input), Ok(None)) {
         if !input.is_empty() {
             deadline.get_or_insert_with(|| Instant::now() + limits.body_timeout);
@@ -113,7 +116,7 @@ async fn receive<B: Backend, S: Socket>(
         input.reserve(READ_BYTES_MAX);
         let mut socket = (&mut session.output.socket).take(READ_BYTES_MAX as u64);
         let timed_out = async {
-            match deadline {
+            match deadline.into_iter().chain(expiry).min() {
                 Some(deadline) => sleep_until(deadline).await,
                 None => std::future::pending().await,
             }

@@ -1,5 +1,7 @@
 //! Applies the limits on batches: their start, their operations in progress, and their responses.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use evermind_admission::{KeyedSemaphore, Permit, Pool, limits};
 use evermind_lock::names::IdentityId;
@@ -10,6 +12,10 @@ use super::Purpose;
 use crate::contract::problem::Problem;
 
 const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
+
+/// The name under which all clients that are not yet authenticated share the turns of one tenant.
+static STRANGERS: LazyLock<IdentityId> =
+    LazyLock::new(|| IdentityId::new("_without-api-key").expect("the name is valid"));
 
 pub(crate) struct BatchLimits {
     starts: KeyedSemaphore,
@@ -47,6 +53,16 @@ impl BatchLimits {
             drop(permit);
         });
         Ok(())
+    }
+
+    /// Like [`Self::start`], but waits for as long as it takes.
+    pub(crate) async fn wait_to_start(&self, tenant: &IdentityId, count: usize) {
+        while self.start(tenant, count).await.is_err() {}
+    }
+
+    /// Like [`Self::wait_to_start`], for a client that is not yet authenticated.
+    pub(crate) async fn start_as_stranger(&self, count: usize) {
+        self.wait_to_start(&STRANGERS, count).await;
     }
 
     /// Reserves room for the results of `count` operations, or fails with 429 if the tenant has

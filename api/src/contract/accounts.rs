@@ -5,6 +5,7 @@ use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::{ApiKeyView, LicenceStatus, LicenceView, Period, Usage};
 use evermind_lock::limits::ALLOWANCE_MAX;
 use evermind_lock::names::{IdentityId, Key, KeyName, LicenceName, NameError};
+use evermind_lock::trust_rule::TrustRules;
 use evermind_protocol::{
     self as protocol, ApiKeyInfo, ApiKeyRequest, CreateLicenceRequest, IssueApiKeyRequest,
     LicenceInfo, PastUsage, UpdateLicenceRequest, UsageInfo,
@@ -15,6 +16,7 @@ use super::decode::in_range;
 use super::ids::{key_id, licence_id};
 use super::problem::Problem;
 use super::secrets::{is_secret, new_identity};
+use super::trust_rules::trust_rule_info;
 
 const PERMISSION_WORDS: [(&str, Permission); 4] = [
     ("acquire", Permission::Acquire),
@@ -143,7 +145,10 @@ fn expiry(text: Option<&str>, now_ms: u64) -> Result<Option<u64>, Problem> {
     }
 }
 
-pub(crate) fn licence_info(view: &LicenceView, keys: Option<&[ApiKeyView]>) -> LicenceInfo {
+/// The API keys of a licence, and the trust rules of the cluster.
+pub(crate) type LicenceKeys = (Vec<ApiKeyView>, TrustRules);
+
+pub(crate) fn licence_info(view: &LicenceView, keys: Option<&LicenceKeys>) -> LicenceInfo {
     LicenceInfo {
         id: licence_id(view.id),
         name: view.name.to_string(),
@@ -165,15 +170,15 @@ pub(crate) fn licence_info(view: &LicenceView, keys: Option<&[ApiKeyView]>) -> L
         expires: view.expires_ms.and_then(dates::format),
         revoked: view.revoked_ms.and_then(dates::format),
         api_keys: view.api_keys as u64,
-        keys: keys.map(|keys| {
+        keys: keys.map(|(keys, rules)| {
             keys.iter()
-                .map(|key| key_info(key, view.is_built_in))
+                .map(|key| key_info(key, rules, view.is_built_in))
                 .collect()
         }),
     }
 }
 
-fn key_info(key: &ApiKeyView, is_built_in: bool) -> ApiKeyInfo {
+fn key_info(key: &ApiKeyView, rules: &TrustRules, is_built_in: bool) -> ApiKeyInfo {
     let terms = key.terms.as_ref();
     let permissions = key_permissions(terms, is_built_in);
     ApiKeyInfo {
@@ -184,6 +189,7 @@ fn key_info(key: &ApiKeyView, is_built_in: bool) -> ApiKeyInfo {
         expires: terms.and_then(|terms| dates::format(terms.expires_ms?)),
         prefix: terms.and_then(|terms| Some(terms.prefix.as_ref()?.to_string())),
         permissions: permission_words(permissions).map(String::from).collect(),
+        trust_rule: rules.get(&key.id).map(|rule| trust_rule_info(rule)),
     }
 }
 

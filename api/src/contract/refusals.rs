@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evermind_lock::command::Description;
+use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::details::Blocker;
 use evermind_lock::limits;
 use evermind_lock::mutant;
@@ -15,6 +16,7 @@ use evermind_protocol::{BlockingWaiter, Code};
 use evermind_raft::api::NodeError;
 
 use super::dates;
+use super::ids::{key_id, licence_id};
 use super::lock_replies::Config;
 use super::metadata::reason;
 use super::problem::{Facts, Problem};
@@ -107,6 +109,7 @@ impl From<Refusal> for Problem {
                 Code::ApiKeyNotFound,
                 "the licence has no such API key: it was deleted, never created, or belongs to another licence",
             ),
+            Refusal::TrustRuleConflict { licence, key } => rule_conflict(licence, key),
             Refusal::QuotaExceeded {
                 limit,
                 next_period_ms,
@@ -479,10 +482,20 @@ fn limit(which: Limit) -> String {
             "API keys of one licence",
             limits::API_KEYS_PER_LICENCE_MAX as u64,
         ),
+        Limit::TrustRules => ("trust rules in the cluster", limits::TRUST_RULES_MAX as u64),
         Limit::Licences => ("licences in the cluster", limits::LICENCES_MAX as u64),
         Limit::Members => ("members of the cluster", limits::MEMBERS_MAX as u64),
     };
     format!("limit reached: at most {max} {what}{}", limit_advice(which))
+}
+
+fn rule_conflict(licence: LicenceId, key: KeyId) -> Problem {
+    let detail = format!(
+        "the trust rule {} of {} conflicts with this one: an issuer and audience belong to one licence, and its rules must differ in their subject or claims; choose another audience, or replace or delete that rule",
+        key_id(key),
+        licence_id(licence)
+    );
+    Problem::new(Code::ClusterConflict, detail)
 }
 
 /// Returns the advice that ends a `limit_reached` message. Some limits apply to a pool that all

@@ -2,9 +2,11 @@
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_lock::command::KeyId;
+use evermind_lock::conditional::Effect;
 use evermind_lock::names::IdentityId;
 use evermind_protocol::Code;
 
@@ -13,14 +15,12 @@ use crate::admission::Purpose;
 use crate::admission::slots::Slot;
 use crate::backend::Backend;
 use crate::contract::problem::Problem;
-use crate::request::auth::{Admitted, authenticate_key, check_key};
+use crate::request::auth::{Admitted, authenticate_key, check_key, check_token};
 use crate::request::connection::{ClientConnection, full};
 use crate::request::state::AppState;
+use crate::tokens::Token;
 
-/// The name under which all connections without an API key share the turns of one tenant.
-static STRANGERS: LazyLock<IdentityId> =
-    LazyLock::new(|| IdentityId::new("_without-api-key").expect("the name is valid"));
-/// Each of their commands needs a write of its own, and perhaps the hash of a key.
+/// Each command of a connection without an API key needs a write of its own, and perhaps the hash of a key.
 const STRANGER_WEIGHT: usize = 8;
 
 /// The slot and the API key of one connection. Dropping it frees the slot.
@@ -38,6 +38,7 @@ struct Login {
     api_key: Box<[u8]>,
     key_id: KeyId,
     tenant: IdentityId,
+    token: Option<Arc<Token>>,
 }
 
 impl<B: Backend> GatewayClient<B> {
@@ -76,15 +77,23 @@ impl<B: Backend> GatewayClient<B> {
         self.login.as_ref().map(|login| &login.tenant)
     }
 
+    /// Returns the time until the connection's token expires, when the connection must be closed;
+    /// `None` unless it logged in with a JSON Web Token.
+    pub fn expires_in(&self) -> Option<Duration> {
+        let token = self.login.as_ref()?.token.as_ref()?;
+        Some(token.lifetime.left(self.state.wall_ms()))
+    }
+
     /// Makes `api_key` the key of this connection. A failure keeps the earlier key.
     pub async fn log_in(&mut self, api_key: &[u8]) -> Result<(), Problem> {
         let admitted = self.admit(api_key).await;
         self.slot.end_request(false);
-        let caller = admitted?.caller;
+        let Admitted { caller, token, .. } = admitted?;
         self.login = Some(Login {
             api_key: api_key.into(),
             key_id: caller.id,
             tenant: caller.identity,
+            token,
         });
         Ok(())
     }
@@ -98,31 +107,38 @@ impl<B: Backend> GatewayClient<B> {
         let Some(login) = &self.login else {
             // The first command is usually the login, which must not wait behind a flood.
             if !is_first {
-                self.start(&STRANGERS, cost * STRANGER_WEIGHT).await;
+                self.state
+                    .batches
+                    .start_as_stranger(cost * STRANGER_WEIGHT)
+                    .await;
             }
             return Ok(());
         };
         check_key(&self.state, login.key_id)?;
+        check_token(&self.state, login.token.as_deref())?;
         // Every command counts as activity, so that a health check protects from eviction.
         self.slot.accept_key();
         self.slot.end_request(false);
-        self.start(&login.tenant, cost).await;
-        Ok(())
-    }
-
-    async fn start(&self, tenant: &IdentityId, cost: usize) {
         // Unlike a batch, a pipeline cannot be refused as a whole. Its socket applies backpressure.
-        while self.state.batches.start(tenant, cost).await.is_err() {}
+        self.state.batches.wait_to_start(&login.tenant, cost).await;
+        Ok(())
     }
 
     /// Decides 1 to 256 operations under the connection's API key, and returns their outcomes in
     /// order. They share log syncs, and one holder's operations on one key take effect in order.
     ///
     /// Fails if none was executed.
-    pub async fn run(&self, operations: Vec<Operation>) -> Result<Outcomes, Problem> {
+    pub async fn run(&self, mut operations: Vec<Operation>) -> Result<Outcomes, Problem> {
         let Some(login) = &self.login else {
             return Err(Problem::new(Code::Unauthorized, "no API key was sent"));
         };
+        if let Some(token) = &login.token {
+            for operation in &mut operations {
+                if let Effect::Put(put) = &mut operation.effect {
+                    put.owner.get_or_insert_with(|| token.owner.clone());
+                }
+            }
+        }
         let outcomes = match self.admit(&login.api_key).await {
             Ok(admitted) => pipeline::run(&self.state, &admitted.caller, operations).await,
             Err(problem) => {

@@ -64,6 +64,12 @@ pub(crate) async fn acquire<B: Backend>(
     if_queued: IfQueued,
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
     let mut config = config(wanted);
+    // The lock of a session takes the session's owner.
+    if config.owner.is_none() && wanted.session.is_none() {
+        config.owner = caller.default_owner();
+    }
+    let mut claim = wanted.claim();
+    claim.description.owner.clone_from(&config.owner);
     let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
     let caller = match caller.key() {
         Ok(caller) => caller,
@@ -76,7 +82,7 @@ pub(crate) async fn acquire<B: Backend>(
     );
     let acquire = Acquire {
         caller: caller.id,
-        claim: wanted.claim(),
+        claim,
         holder: config.uuid.clone(),
         retry_attempts: wanted.retry_attempts,
         window_ms,

@@ -1,4 +1,4 @@
-//! Checks API keys and the admin token.
+//! Checks API keys, the tokens that act as them, and the admin token.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use evermind_admission::{Permit, Pool, Usage};
 use evermind_lock::command::{KeyHash, KeyId, LicenceId};
 use evermind_lock::key_terms::Permissions;
 use evermind_lock::licence::FoundKey;
-use evermind_lock::names::Key;
+use evermind_lock::names::{Key, Owner};
 use evermind_lock::outcome::Refusal;
 use evermind_lock::table::LockTable;
 use evermind_protocol::Code;
@@ -29,11 +29,22 @@ use crate::contract::accounts::key_permissions;
 use crate::contract::admin_tokens::AdminTokens;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::{SecretKind, hash, is_secret};
+use crate::tokens::jwt::is_jwt;
+use crate::tokens::{Token, not_read};
 
 /// An authenticated request. Counts towards its licence's concurrency limit until it is dropped.
 pub(crate) struct Admitted {
     pub(crate) caller: FoundKey,
+    /// The JSON Web Token that acts as the API key, if the request has one.
+    pub(crate) token: Option<Arc<Token>>,
     _permit: Permit,
+}
+
+impl Admitted {
+    /// Returns the owner label for a request that names none: the subject of its token.
+    pub(crate) fn default_owner(&self) -> Option<Owner> {
+        Some(self.token.as_ref()?.owner.clone())
+    }
 }
 
 /// The result of checking a request's API key, before the body is read.
@@ -50,6 +61,13 @@ impl Authentication {
         match self {
             Authentication::Admitted(admitted) => Ok(&admitted.caller),
             Authentication::Deferred(problem) => Err(problem.clone()),
+        }
+    }
+
+    pub(crate) fn default_owner(&self) -> Option<Owner> {
+        match self {
+            Authentication::Admitted(admitted) => admitted.default_owner(),
+            Authentication::Deferred(_) => None,
         }
     }
 
@@ -80,35 +98,15 @@ pub(crate) async fn authenticate_key<B: Backend>(
     connection: &ClientConnection,
     purpose: Purpose,
 ) -> Result<Authentication, Problem> {
-    // 1. Reject malformed keys.
-    let text = std::str::from_utf8(key).unwrap_or_default();
-    if let Some(fault) = SecretKind::ApiKey.fault(text) {
-        return Err(Problem::new(Code::Unauthorized, fault));
-    }
-    // 2. Look the key up. This proposes nothing, so the outcome is never unknown.
-    let lookup = pin!(find_key(
-        state,
-        &state.unknown_api_keys,
-        hash(key),
-        LockTable::api_key
-    ));
-    let caller = match poll_or_timeout(state.limits.answer_margin, lookup).await {
-        Some(Ok(Some(caller))) => caller,
-        Some(Ok(None)) => {
-            return Err(unauthorized(format!(
-                "the API key is unknown or was deleted{}",
-                SecretKind::ApiKey.advice(text)
-            )));
-        }
-        Some(Err(NodeError::Unknown)) | None => {
-            let retry_after = Duration::from_secs(1);
-            return Ok(Authentication::Deferred(
-                NodeError::NoLeader { retry_after }.into(),
-            ));
-        }
-        Some(Err(error)) => return Ok(Authentication::Deferred(error.into())),
+    // 1. Find the key.
+    let lookup = pin!(identify(state, key));
+    let found = poll_or_timeout(state.limits.answer_margin, lookup).await;
+    let (caller, token) = match found.unwrap_or_else(|| Err(not_read(NodeError::Unknown))) {
+        Ok(found) => found,
+        Err(problem) if problem.refuses_key() => return Err(problem),
+        Err(problem) => return Ok(Authentication::Deferred(problem)),
     };
-    // 3. Apply the limits of the licence, before the body is read: a request that never sends its
+    // 2. Apply the limits of the licence, before the body is read: a request that never sends its
     //    body counts too.
     let note = |problem: &Problem| state.refusal_log.note(caller.licence, problem);
     state
@@ -130,8 +128,55 @@ pub(crate) async fn authenticate_key<B: Backend>(
     connection.accept_key()?;
     Ok(Authentication::Admitted(Admitted {
         caller,
+        token,
         _permit: permit,
     }))
+}
+
+/// Returns the API key that `secret` is, or acts as.
+#[inline]
+async fn identify<B: Backend>(
+    state: &AppState<B>,
+    secret: &[u8],
+) -> Result<(FoundKey, Option<Arc<Token>>), Problem> {
+    let hash = hash(secret);
+    if is_token(state, secret, &hash) {
+        let tokens = &state.tokens;
+        let token = match tokens.remembered(&state.backend, &hash) {
+            Some(token) => token,
+            // Boxed, so that the future of every request stays small.
+            None => Box::pin(tokens.verify(&state.backend, &state.batches, secret, hash)).await?,
+        };
+        if !evermind_lock::mutant!(ExpiredTokenCached) {
+            check_token(state, Some(&token))?;
+        }
+        let caller = state.find_local(|table| table.api_key_by_id(token.key));
+        return Ok((caller.ok_or(Refusal::Unauthorized)?, Some(token)));
+    }
+    let text = std::str::from_utf8(secret).unwrap_or_default();
+    if let Some(fault) = SecretKind::ApiKey.fault(text) {
+        return Err(unauthorized(fault));
+    }
+    let found = find_key(state, &state.unknown_api_keys, hash, LockTable::api_key).await;
+    let caller = found.map_err(not_read)?.ok_or_else(|| {
+        let advice = SecretKind::ApiKey.advice(text);
+        unauthorized(format!("the API key is unknown or was deleted{advice}"))
+    })?;
+    Ok((caller, None))
+}
+
+/// Returns `true` if `secret` is a JSON Web Token, and not a chosen API key that looks like one.
+pub(crate) fn is_token<B: Backend>(state: &AppState<B>, secret: &[u8], hash: &KeyHash) -> bool {
+    let is_key = || state.find_local(|table| table.api_key(hash)).is_some();
+    is_jwt(secret) && !(is_secret(secret) && is_key())
+}
+
+/// Fails if there is a token, and it has expired.
+pub(crate) fn check_token<B: Backend>(
+    state: &AppState<B>,
+    token: Option<&Token>,
+) -> Result<(), Problem> {
+    token.map_or(Ok(()), |token| token.lifetime.check(state.wall_ms()))
 }
 
 /// Admits a request, or refuses it with 429 if its licence is at the concurrency limit.
@@ -273,7 +318,7 @@ pub(crate) fn bearer<'a>(headers: &'a HeaderMap, what: &str) -> Result<&'a [u8],
             "the scheme must be Bearer: Authorization: Bearer <{wanted}>"
         )));
     }
-    if !is_secret(secret) {
+    if !is_secret(secret) && !is_jwt(secret) {
         return Err(unauthorized(format!(
             "the {what} must be 1 to 256 visible ASCII characters"
         )));

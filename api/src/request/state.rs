@@ -9,7 +9,7 @@ use evermind_advice::retry_costs::RetryCosts;
 use evermind_lock::table::LockTable;
 use evermind_raft::api::Consistency;
 use futures_util::FutureExt as _;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, Semaphore, watch};
 
 use super::policy::Policy;
 use super::probes::Probes;
@@ -26,12 +26,16 @@ use crate::limits::Limits;
 use crate::metrics::deadlocks::DeadlockCounts;
 use crate::metrics::gauges::Gauges;
 use crate::metrics::http::HttpMetrics;
+use crate::tokens::Tokens;
 
 pub(crate) struct AppState<B> {
     pub(crate) backend: B,
     pub(crate) events: Events,
     pub(crate) unknown_api_keys: UnknownKeys,
     pub(crate) unknown_licence_keys: UnknownKeys,
+    pub(crate) tokens: Tokens,
+    /// Allows one new trust rule at a time, because many large rules would not fit in one log entry.
+    pub(crate) rule_changes: Mutex<()>,
     pub(crate) limits: Limits,
     pub(crate) policy: Arc<Policy>,
     pub(crate) audit_file: Option<Arc<dyn AuditFile>>,
@@ -108,6 +112,8 @@ impl<B: Backend> AppState<B> {
             backend,
             unknown_api_keys: UnknownKeys::default(),
             unknown_licence_keys: UnknownKeys::default(),
+            tokens: Tokens::default(),
+            rule_changes: Mutex::default(),
             policy: Arc::default(),
             audit_file: access.audit_file,
             http_metrics: Arc::default(),

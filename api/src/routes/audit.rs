@@ -11,10 +11,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
+use data_encoding::HEXLOWER;
 use evermind_lock::command::{Action, AuditEntry, AuditId, KeyId, LicenceId};
+use evermind_lock::key_terms::KeyTerms;
 use evermind_lock::limits::AUDIT_TEXT_BYTES_MAX;
 use evermind_lock::names::AuditText;
 use evermind_lock::outcome::Outcome;
+use evermind_lock::trust_rule::{KeySource, TrustRule};
 use evermind_protocol::{AuditPage, Code};
 use evermind_raft::api::Consistency::Linearizable;
 use evermind_raft::api::NodeError;
@@ -31,12 +34,14 @@ use crate::contract::encode::json as json_reply;
 use crate::contract::ids::{key_id, licence_id, session_name};
 use crate::contract::problem::Problem;
 use crate::contract::query::AuditQuery;
+use crate::contract::secrets::hash;
 use crate::request::extract::{Operator, Query, connection};
 #[cfg(test)]
 use crate::request::parameters as param;
 use crate::request::respond;
 use crate::request::state::AppState;
 use crate::request::timeout::poll_or_timeout;
+use crate::tokens::Token;
 
 /// Values in an audit event's details are never truncated to fewer bytes than this.
 const VALUE_BYTES_MIN: usize = 96;
@@ -66,12 +71,13 @@ impl<S: Sync> FromRequestParts<S> for Sender {
 }
 
 /// The credentials that authorised a change.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) enum Actor {
     /// An operator, identified by the name of the admin token.
     AdminToken(Arc<str>),
     Licence(LicenceId),
-    ApiKey(KeyId),
+    /// An API key, and the JSON Web Token that acts as it, if any.
+    ApiKey(KeyId, Option<Arc<Token>>),
 }
 
 impl Actor {
@@ -79,7 +85,7 @@ impl Actor {
         match self {
             Self::AdminToken(name) => name.to_string(),
             Self::Licence(licence) => licence_id(*licence),
-            Self::ApiKey(key) => key_id(*key),
+            Self::ApiKey(key, _) => key_id(*key),
         }
     }
 }
@@ -100,7 +106,8 @@ pub(crate) struct Record {
 impl Record {
     pub(crate) fn of(sender: Sender, by: Actor, action: &'static str) -> Self {
         let details = match &by {
-            Actor::AdminToken(_) | Actor::ApiKey(_) => Vec::new(),
+            Actor::AdminToken(_) | Actor::ApiKey(_, None) => Vec::new(),
+            Actor::ApiKey(_, Some(token)) => vec![("subject", quoted(&token.subject))],
             Actor::Licence(licence) => vec![("licence", licence_id(*licence))],
         };
         Self {
@@ -115,7 +122,6 @@ impl Record {
 
     pub(crate) fn new(sender: Sender, by: Actor, action: &Action) -> Self {
         let record = Self::of(sender, by, action.name());
-        let date = |ms: Option<u64>| or_none(ms.and_then(dates::format));
         match action {
             Action::CreateLicence(create) => record
                 .with("identity", &create.identity)
@@ -130,14 +136,12 @@ impl Record {
             Action::CreateApiKey {
                 terms: Some(terms), ..
             }
-            | Action::IssueApiKey { terms, .. } => {
-                let allowed = permission_words(terms.permissions);
-                record
-                    .with("expires", &date(terms.expires_ms))
-                    .with("allow", &allowed.collect::<Vec<_>>().join(","))
-                    .with_any("name", terms.name.as_ref().map(quoted))
-                    .with_any("prefix", terms.prefix.as_ref().map(quoted))
-            }
+            | Action::IssueApiKey { terms, .. } => record.with_terms(terms),
+            Action::CreateTrustRule(create) => record
+                .with("licence", &licence_id(create.licence))
+                .with_any("replaces", create.replaces.map(key_id))
+                .with_rule(&create.rule)
+                .with_terms(&create.terms),
             Action::RevokeLicence(licence) => record.with("licence", &licence_id(*licence)),
             Action::DeleteApiKeyById { licence, key } => record
                 .with("licence", &licence_id(*licence))
@@ -169,6 +173,32 @@ impl Record {
                 .with("session", &session_name(close.number)),
             _ => record,
         }
+    }
+
+    fn with_terms(self, terms: &KeyTerms) -> Self {
+        let allowed = permission_words(terms.permissions);
+        self.with("expires", &date(terms.expires_ms))
+            .with("allow", &allowed.collect::<Vec<_>>().join(","))
+            .with_any("name", terms.name.as_ref().map(quoted))
+            .with_any("prefix", terms.prefix.as_ref().map(quoted))
+    }
+
+    fn with_rule(self, rule: &TrustRule) -> Self {
+        // The digest shows who changed the keys, and that they changed.
+        let digest = |text: &str| HEXLOWER.encode(&hash(text.as_bytes()).0[..8]);
+        let keys = match &rule.keys {
+            KeySource::Discovery { ca: None } => "discovery".to_owned(),
+            KeySource::Discovery { ca: Some(ca) } => format!("discovery,ca:{}", digest(ca)),
+            KeySource::Inline(jwks) => format!("inline:{}", digest(jwks)),
+        };
+        let record = self
+            .with("issuer", &quoted(&rule.issuer))
+            .with("audience", &quoted(&rule.audience))
+            .with("subject", &quoted(&rule.subject))
+            .with("keys", &keys);
+        rule.claims.iter().fold(record, |record, (name, pattern)| {
+            record.with("claim", &quoted(&format!("{name}={pattern}")))
+        })
     }
 
     pub(crate) fn with(mut self, name: &'static str, value: &impl ToString) -> Self {
@@ -404,6 +434,10 @@ pub(crate) async fn list<B: Backend>(
 /// Quotes user-supplied text, so that it cannot be mistaken for another field.
 pub(crate) fn quoted(text: &impl ToString) -> String {
     format!("{:?}", text.to_string())
+}
+
+fn date(ms: Option<u64>) -> String {
+    or_none(ms.and_then(dates::format))
 }
 
 fn or_none(value: Option<impl ToString>) -> String {

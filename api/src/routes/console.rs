@@ -22,7 +22,8 @@ use crate::contract::accounts::permission_words;
 use crate::contract::encode::json;
 use crate::contract::fields::Fields;
 use crate::contract::problem::Problem;
-use crate::request::auth::{authenticate, authenticate_operator, bearer, permissions_of};
+use crate::contract::secrets::hash;
+use crate::request::auth::{authenticate, authenticate_operator, bearer, is_token, permissions_of};
 use crate::request::connection::ClientConnection;
 use crate::request::state::AppState;
 use crate::request::{body, respond};
@@ -60,6 +61,12 @@ async fn visitor<B: Backend>(
             operator: Some(name),
             ..Visitor::default()
         });
+    }
+    // A cookie could not hold it, and nothing would refresh it.
+    if is_token(state, secret, &hash(secret)) {
+        state.address_rate.check(connection.address)?;
+        let detail = "the console takes an API key or an admin token, not a JSON Web Token";
+        return Err(Problem::new(Code::Unauthorized, detail));
     }
     let admitted = authenticate(state, headers, connection, Purpose::Read).await;
     if let Err(problem) = &admitted

@@ -34,7 +34,7 @@ use crate::contract::encode::{BUFFERING, json_bytes, ok};
 use crate::contract::events::{self, EventCursor, EventReply, EventsQuery, OPTIONAL_TYPES, kind};
 use crate::contract::problem::{Facts, Problem};
 use crate::contract::secrets::hash;
-use crate::request::auth::{bearer, check_key, check_operator};
+use crate::request::auth::{bearer, check_key, check_operator, check_token};
 use crate::request::extract::{Operator, Principal, Query, Reader};
 #[cfg(test)]
 use crate::request::parameters as param;
@@ -271,7 +271,10 @@ impl<B: Backend> Feed<B> {
             self.state.browsers.check(browser)?;
         }
         match &self.who {
-            Principal::Key(admitted) => check_key(&self.state, admitted.caller.id),
+            Principal::Key(admitted) => {
+                check_token(&self.state, admitted.token.as_deref())?;
+                check_key(&self.state, admitted.caller.id)
+            }
             Principal::Operator(_) => check_operator(&self.state, &self.credential),
         }
     }

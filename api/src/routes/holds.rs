@@ -15,7 +15,7 @@ use evermind_protocol::{Code, Hold, HoldRequest};
 use evermind_raft::api::{Consistency, NodeError};
 use http::{Request, Response};
 
-use super::audit::{Record, Sender, quoted};
+use super::audit::{Actor, Record, Sender, quoted};
 use crate::backend::{Backend, PendingAcquire as _};
 use crate::contract::decode;
 use crate::contract::encode::json;
@@ -80,7 +80,10 @@ fn claim(wanted: &HoldRequest, who: &Principal) -> Result<Claim, Problem> {
     let key = Key::new(&wanted.key).map_err(invalid("key"))?;
     let reason = Reason::new(&wanted.reason).map_err(invalid("reason"))?;
     let metadata = serde_json::json!({ "reason": reason.as_str() }).to_string();
-    let owner = wanted.owner.clone().unwrap_or_else(|| who.actor().name());
+    let owner = wanted.owner.clone().unwrap_or_else(|| match who.actor() {
+        Actor::ApiKey(_, Some(token)) => token.owner.to_string(),
+        actor => actor.name(),
+    });
     let lease_ms = match wanted.lease_ms {
         Some(ms) => decode::in_range("lease", ms, 1..=LONG_LEASE_MS_MAX)?,
         None => NO_EXPIRY,

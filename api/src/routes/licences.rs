@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use evermind_lock::command::{Action, LicenceId};
-use evermind_lock::licence::{ApiKeyView, LicenceView};
+use evermind_lock::licence::LicenceView;
 use evermind_lock::outcome::{Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_protocol::{
@@ -17,7 +17,9 @@ use http::{Request, Response, StatusCode};
 use super::audit::{Actor, Record, Sender, change, quoted};
 use super::long_locks;
 use crate::backend::Backend;
-use crate::contract::accounts::{licence_info, licence_update, new_licence, usage_info};
+use crate::contract::accounts::{
+    LicenceKeys, licence_info, licence_update, new_licence, usage_info,
+};
 use crate::contract::dates;
 use crate::contract::decode;
 use crate::contract::encode::json;
@@ -144,9 +146,11 @@ pub(crate) async fn usage<B: Backend>(
 pub(super) async fn find<B: Backend>(
     state: &AppState<B>,
     id: LicenceId,
-) -> Result<(LicenceView, Vec<ApiKeyView>), Problem> {
-    let read =
-        |table: &LockTable| Some((table.licence(id, state.wall_ms())?, table.api_keys_of(id)));
+) -> Result<(LicenceView, LicenceKeys), Problem> {
+    let read = |table: &LockTable| {
+        let keys = (table.api_keys_of(id), Arc::clone(table.trust_rules()));
+        Some((table.licence(id, state.wall_ms())?, keys))
+    };
     let found = respond::read_table(state, Linearizable, read).await?;
     Ok(found.ok_or(Refusal::LicenceNotFound)?)
 }

@@ -43,7 +43,7 @@ impl Principal {
 
     pub(super) fn actor(&self) -> Actor {
         match self {
-            Self::Key(admitted) => Actor::ApiKey(admitted.caller.id),
+            Self::Key(admitted) => Actor::ApiKey(admitted.caller.id, admitted.token.clone()),
             Self::Operator(name) => Actor::AdminToken(Arc::clone(name)),
         }
     }

@@ -45,7 +45,8 @@ pub(crate) async fn open<B: Backend>(
     let opened = async {
         let admitted = keeper.0.admitted()?;
         let ttl_ms = wanted.ttl_ms;
-        let description = session::validate(&wanted)?;
+        let mut description = session::validate(&wanted)?;
+        description.owner = description.owner.or_else(|| admitted.default_owner());
         let mut id = SessionId([0; 16]);
         getrandom::fill(&mut id.0)?;
         let idempotency = idempotency(

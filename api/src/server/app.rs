@@ -3,7 +3,7 @@
 use std::mem::take;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::body::Body;
@@ -35,6 +35,7 @@ use crate::routes::audit::RequestId;
 use crate::routes::bypass::LockRoutes;
 use crate::routes::fallback::{method_not_allowed, not_found};
 use crate::routes::{Routes, routes};
+use crate::tokens::FOLLOW_RULES_EVERY;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -58,8 +59,17 @@ pub struct App {
     paths: Arc<[&'static str]>,
 }
 
+/// Polls, because no event reports a new trust rule. Ends with the API.
+async fn follow_rules<B: Backend>(state: Weak<AppState<B>>) {
+    while let Some(state) = state.upgrade() {
+        state.tokens.follow_rules(&state.backend);
+        drop(state);
+        tokio::time::sleep(FOLLOW_RULES_EVERY).await;
+    }
+}
+
 impl App {
-    /// Creates the HTTP API that serves requests from the node `backend`.
+    /// Creates the HTTP API that serves requests from the node `backend`. Needs a Tokio runtime.
     pub fn new<B: Backend>(backend: B, limits: Limits, access: Access) -> Self {
         Self::with_gateway(backend, limits, access).0
     }
@@ -72,6 +82,7 @@ impl App {
     ) -> (Self, Gateway<B>) {
         let cors = Cors::new(take(&mut access.origins)).map(Arc::new);
         let state = Arc::new(AppState::new(backend, limits.clone(), access));
+        tokio::spawn(follow_rules(Arc::downgrade(&state)));
         let metrics = Arc::clone(&state.http_metrics);
         let browsers = Arc::clone(&state.browsers);
         let Routes { router, paths } = routes::<B>();

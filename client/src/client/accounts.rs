@@ -2,13 +2,15 @@
 
 use evermind_protocol::{
     ApiKeyRequest, CreateLicenceRequest, DeleteApiKeyRequest, DeletedApiKey, IssueApiKeyRequest,
-    LicenceInfo, LicencesPage, NewApiKey, NewLicenceKey, UpdateLicenceRequest, UsageInfo,
+    LicenceInfo, LicencesPage, NewApiKey, NewLicenceKey, NewTrustRule, TrustRuleRequest,
+    UpdateLicenceRequest, UsageInfo,
 };
 use http::Method;
 
-use super::{Call, Client, bearer, encode, parse};
+use super::{Call, Client, encode, parse};
 use crate::error::Error;
 use crate::response::Response;
+use crate::transport::secrets::bearer;
 
 impl Client {
     /// Creates an API key. The secret key is returned only in this response.
@@ -41,6 +43,27 @@ impl Client {
         let path = format!("/admin/licences/{}/keys", encode(id));
         let call = Call {
             creates: Some("an API key"),
+            ..Call::new(Method::POST, path).json(request)
+        };
+        parse(self.send(call).await?)
+    }
+
+    /// Creates an API key with a trust rule under the licence `id`, or replaces one. Needs the
+    /// admin token.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::ClusterConflict`](crate::Code::ClusterConflict) if the licence has a rule for the same tokens, or
+    /// another licence has a rule with the same issuer and audience. A request whose outcome is
+    /// unknown is not repeated.
+    pub async fn create_trust_rule(
+        &self,
+        id: &str,
+        request: &TrustRuleRequest,
+    ) -> Result<Response<NewTrustRule>, Error> {
+        let path = format!("/admin/licences/{}/trust-rules", encode(id));
+        let call = Call {
+            creates: Some("a trust rule"),
             ..Call::new(Method::POST, path).json(request)
         };
         parse(self.send(call).await?)

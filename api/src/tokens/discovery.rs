@@ -1,0 +1,143 @@
+//! Fetches the keys of an issuer, by `OpenID` Connect Discovery 1.0.
+
+use std::error::Error;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ACCEPT, USER_AGENT};
+use http::{Request, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper_rustls::{ConfigBuilderExt as _, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::TokioExecutor;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use serde::Deserialize;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::key_set::KeySet;
+
+/// The largest discovery document or key set.
+const DOCUMENT_BYTES_MAX: usize = 256 << 10;
+
+type AnyError = Box<dyn Error + Send + Sync>;
+
+#[derive(Deserialize)]
+struct Document {
+    issuer: String,
+    jwks_uri: String,
+}
+
+/// Returns the issuer's current keys, or a message for its operator. Follows no redirect.
+pub(crate) async fn fetch(
+    issuer: &str,
+    ca: Option<&str>,
+    limit: Duration,
+) -> Result<KeySet, String> {
+    let fetching = async {
+        let tls = tls(ca.map(str::to_owned))
+            .await
+            .map_err(|error| causes(&*error))?;
+        let base = issuer.trim_end_matches('/');
+        let url = format!("{base}/.well-known/openid-configuration");
+        let document: Document = serde_json::from_slice(&get(&url, &tls).await?)
+            .map_err(|_| format!("{url} is not an OpenID discovery document"))?;
+        if document.issuer != issuer {
+            let other = document.issuer;
+            return Err(format!(
+                "{url} names the issuer `{other:.256}`, not `{issuer}`"
+            ));
+        }
+        let url = document.jwks_uri;
+        // A remote issuer must not send the node to a service on its own machine.
+        if !url.starts_with("https:") && issuer.starts_with("https:") {
+            return Err(format!("the `jwks_uri` {url:.256} is not an https URL"));
+        }
+        KeySet::parse(&get(&url, &tls).await?).map_err(|fault| format!("{url:.256} {fault}"))
+    };
+    let late = |_| format!("{issuer} did not respond within {} s", limit.as_secs());
+    timeout(limit, fetching).await.map_err(late)?
+}
+
+/// Returns `url` if keys may be fetched from it: with TLS, or from this machine.
+pub(crate) fn secure_url(url: &str) -> Option<Uri> {
+    let url: Uri = url.parse().ok()?;
+    let host = url.host()?.trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let scheme = url.scheme_str()?;
+    (scheme == "https" || scheme == "http" && is_local).then_some(url)
+}
+
+/// Parses CA certificates; `None` if there is none, or one is invalid.
+pub(crate) fn roots(pem: &str) -> Option<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        roots.add(certificate.ok()?).ok()?;
+    }
+    (!roots.is_empty()).then_some(roots)
+}
+
+/// Runs on another thread, because it reads the files of the trust store.
+async fn tls(ca: Option<String>) -> Result<ClientConfig, AnyError> {
+    let configure = move || {
+        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()?;
+        let tls = match ca {
+            Some(ca) => tls.with_root_certificates(roots(&ca).ok_or("the CA is invalid")?),
+            // With an empty trust store, a TLS connection reports an unknown issuer.
+            None => (tls.clone().with_native_roots())
+                .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty())),
+        };
+        Ok(tls.with_no_client_auth())
+    };
+    spawn_blocking(configure).await?
+}
+
+async fn get(url: &str, tls: &ClientConfig) -> Result<Bytes, String> {
+    let body = exchange(url, tls.clone()).await;
+    body.map_err(|error| format!("cannot read {url:.256}: {}", causes(&*error)))
+}
+
+async fn exchange(url: &str, tls: ClientConfig) -> Result<Bytes, AnyError> {
+    let url = secure_url(url).ok_or("it is not an https URL")?;
+    let is_tls = url.scheme_str() == Some("https");
+    let proxy = Matcher::from_env().intercept(&url).filter(|_| is_tls);
+    let request = Request::get(url)
+        .header(ACCEPT, "application/json, application/jwk-set+json")
+        .header(USER_AGENT, "evermind")
+        .body(Empty::<Bytes>::new())?;
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    let https = HttpsConnectorBuilder::new().with_tls_config(tls);
+    let https = https.https_or_http().enable_http1();
+    let client = Client::builder(TokioExecutor::new());
+    let sending = match proxy {
+        Some(proxy) => {
+            let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+            if let Some(credentials) = proxy.basic_auth() {
+                tunnel = tunnel.with_auth(credentials.clone());
+            }
+            client.build(https.wrap_connector(tunnel)).request(request)
+        }
+        None => client.build(https.wrap_connector(tcp)).request(request),
+    };
+    let response = sending.await?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("the status is {}", response.status()).into());
+    }
+    let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX);
+    Ok(body.collect().await?.to_bytes())
+}
+
+fn causes(error: &(dyn Error + 'static)) -> String {
+    let chain = std::iter::successors(Some(error), |error| (*error).source());
+    let texts: Vec<_> = chain.map(ToString::to_string).collect();
+    texts.join(": ")
+}
