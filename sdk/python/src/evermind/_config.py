@@ -4,10 +4,11 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
+from evermind import _jwt
 from evermind._secrets import redact
 from evermind._setting import FileSetting
 from evermind._telemetry import Telemetry
@@ -18,10 +19,13 @@ FilePath: TypeAlias = str | os.PathLike[str] | None
 
 CONTROL = re.compile("[\0-\x1f\x7f-\x9f]")
 """The characters that the server refuses in keys, labels and messages."""
+API_KEY = re.compile("[!-~]+")
+"""The texts that fit into the header of a request."""
 
 _DEV = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603"
 _OWNER_MAX = 128
-_API_KEY_MAX = 4096
+# Twice the longest JWT that the server takes, which leaves room for white space.
+_API_KEY_MAX = 32_768
 # The form of the API keys that the cluster generates.
 _GENERATED_PREFIX = "evk_"
 _GENERATED_LENGTH = 62
@@ -32,6 +36,8 @@ class Config:
 
     prefix = ""
     telemetry = Telemetry()
+    provider: Callable[[], object] | None = None
+    """The source of the API key, if it is a function."""
 
     def __init__(self, endpoints: Endpoints, ca_file: FilePath, timeout: Duration) -> None:
         self.timeout = seconds("timeout", timeout, 0.001, DAY)
@@ -64,7 +70,7 @@ class ClientConfig(Config):
         ca_file: FilePath,
         timeout: Duration,
         *,
-        api_key: str | None,
+        api_key: str | Callable[[], object] | None,
         api_key_file: FilePath,
         prefix: str,
         owner: str | None,
@@ -77,7 +83,9 @@ class ClientConfig(Config):
             api_key = _variable("EVERMIND_API_KEY")
             api_key_file = _variable("EVERMIND_API_KEY_FILE")
         self._api_key: str | FileSetting[str]
-        if api_key is None and api_key_file:
+        if callable(api_key):
+            self.provider, self._api_key = api_key, ""
+        elif api_key is None and api_key_file:
             try:
                 self._api_key = FileSetting(_load_api_key, api_key_file)
             except (OSError, ValueError) as error:
@@ -124,13 +132,14 @@ def _load_api_key(path: str, previous: str = "") -> str:
     with open(path, encoding="latin-1") as file:
         api_key = _check_api_key(file.read(_API_KEY_MAX).strip())
     is_short = len(api_key) < _GENERATED_LENGTH == len(previous)
-    if is_short and _GENERATED_PREFIX.startswith(api_key[: len(_GENERATED_PREFIX)]):
+    is_partial = is_short and _GENERATED_PREFIX.startswith(api_key[: len(_GENERATED_PREFIX)])
+    if is_partial or _jwt.is_truncated(api_key, previous):
         raise ValueError("the file is only partly written")
     return api_key
 
 
 def _check_api_key(api_key: object) -> str:
-    if not isinstance(api_key, str) or not re.fullmatch("[!-~]+", api_key):
+    if not isinstance(api_key, str) or not API_KEY.fullmatch(api_key):
         problem = "malformed" if api_key else "missing or empty"
         raise ValueError(
             f"the API key is {problem}: pass api_key or set EVERMIND_API_KEY, "

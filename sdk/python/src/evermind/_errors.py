@@ -45,7 +45,7 @@ class LockNotFound(EvermindError):
 
 
 class Unauthorized(EvermindError):
-    """The API key is unknown, expired or deleted."""
+    """The API key or token is refused, or its provider has failed with `__cause__`."""
 
 
 class QuotaExceeded(EvermindError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -37,14 +38,18 @@ class Client:
     Args:
         endpoints: The URLs of some or all nodes, as a list or separated by commas. Default:
             `EVERMIND_BASE_URL`, or else the nodes of `evermind dev`.
-        api_key: Default: `EVERMIND_API_KEY`, unless there is an `api_key_file`.
+        api_key: An API key, a JWT that matches a trust rule, or a function that returns either.
+            The function runs on its own thread before the first request, after half of a JWT's
+            lifetime and after a 401: at most once a second, and for at most 30 s. If it fails,
+            the previous token stays in use; without one, calls raise `Unauthorized`. Default:
+            `EVERMIND_API_KEY`, unless there is an `api_key_file`.
         ca_file: A PEM file with the CA for `https`. Default: `EVERMIND_CA_FILE`, or else the
             system's CAs. It is read again when it changes.
         prefix: Added to every key of a call, and removed from every key of a result.
         owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid`.
         timeout: The time after its wait at which a call raises `Unavailable` or `OutcomeUnknown`:
             1 ms to 24 h.
-        api_key_file: A file with the API key, which is read again when it changes. Default:
+        api_key_file: A file with the API key or JWT, which is read again when it changes. Default:
             `EVERMIND_API_KEY_FILE`, unless there is an API key.
         check_reentry: `False` lets an acquire wait for an enclosing block of its own thread.
         async_release: `True` ends a `with` block as soon as the leader has checked and ordered
@@ -61,7 +66,7 @@ class Client:
         self,
         endpoints: Endpoints = None,
         *,
-        api_key: str | None = None,
+        api_key: str | Callable[[], str] | None = None,
         ca_file: FilePath = None,
         prefix: str = "",
         owner: str | None = None,
@@ -72,6 +77,8 @@ class Client:
         telemetry: Callable[[TelemetryEvent], object] | None = None,
         traceparent: Callable[[], str | None] | None = None,
     ) -> None:
+        if inspect.iscoroutinefunction(api_key):
+            raise TypeError("api_key is an async function: use evermind.aio.Client")
         config = ClientConfig(
             endpoints,
             ca_file,

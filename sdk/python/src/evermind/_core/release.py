@@ -154,5 +154,5 @@ class Release:
 
 
 def _is_unconfirmed(error: EvermindError) -> bool:
-    # After a 401, the API key file may get a new key.
+    # After a 401, a file or a provider may have a new API key.
     return is_unsure(error) or error.status == 401

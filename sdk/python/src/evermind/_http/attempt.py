@@ -73,7 +73,7 @@ class Attempt:
     exchange: _Exchange | None = None
     """The HTTP request, once the attempt has left the client's queue."""
     is_outdated = False
-    """True if it has failed with an API key or a CA that has been replaced since."""
+    """True if it has failed with an API key or a CA that may have been replaced since."""
     is_open = True
     is_done = False
     is_foreign = False

@@ -66,7 +66,9 @@ class Call:
                 if time >= end:
                     if await self._catch_up():
                         continue
-                    raise self._gone or request.trouble or self._newest.overdue()
+                    raise (
+                        self._gone or self._no_token() or request.trouble or self._newest.overdue()
+                    )
                 if time < due:
                     await self._waiter.until(min(due, end))
                 elif self._newest.is_accepted and await self._catch_up():
@@ -80,6 +82,10 @@ class Call:
         finally:
             for attempt in self._attempts:
                 attempt.stop()
+
+    def _no_token(self) -> EvermindError | None:
+        provider = self._cluster.provider
+        return provider.error() if provider and not self._newest.exchange else None
 
     async def _catch_up(self) -> bool:
         """Wait once for responses that may be unread. Return `False` if there can be none."""
@@ -198,6 +204,8 @@ class Call:
             request.trouble = None if attempt.is_expired() else error
         if attempt.exchange:
             attempt.exchange.mark_slow()
+        if error.status == 401:
+            request.refused_token = attempt.api_key
         if error.status == 410:
             self._gone = error
         if self._tries >= len(self._router.nodes) and (self._gone or attempt.is_untrusted()):

@@ -5,6 +5,7 @@ import re
 from evermind._config import Config
 from evermind._http.backoff import Budget
 from evermind._http.node import Node
+from evermind._http.provider import Provider
 from evermind._runtime.connection import Connection, Target
 from evermind._runtime.parser import Response
 from evermind._runtime.reporter import Reporter
@@ -23,6 +24,8 @@ class Cluster:
         self.config = config
         self.reporter = Reporter(runtime, config.telemetry)
         self.budget = Budget()
+        function = config.provider
+        self.provider = None if function is None else Provider(runtime, self.reporter, function)
         self._id = ""
         self._header = b""
         """The `Evermind-Cluster` from which the id was adopted."""
@@ -33,6 +36,17 @@ class Cluster:
         tls = self.config.tls
         context = tls.get() if tls and node.url.scheme == "https" else None
         return self.runtime.connect(Target(*node.address, context, node.url.hostname or ""))
+
+    def api_key(self) -> str:
+        """Return the API key or token for the next request, if any."""
+        return self.provider.token if self.provider else self.config.api_key()
+
+    def refuse(self, api_key: str) -> bool:
+        """Record a 401. Return `True` if there is another key, or a provider may return one."""
+        if self.provider:
+            self.provider.refuse(api_key)
+            return True
+        return self.config.api_key(refresh=True) != api_key
 
     def headers(self, api_key: str) -> str:
         """Return the header lines of every request."""

@@ -52,7 +52,7 @@ class Exchange:
         self._lane = lane
         self._lag = lane.cluster.runtime.timers.lag
         self._attempts = attempts
-        self._api_key = lane.cluster.config.api_key()
+        self._api_key = lane.cluster.api_key()
         self._is_repeat = any(map(_is_repeat, attempts))
         self._connection = lane.pool.take(self._is_repeat)
         request, limit = attempts[0].request, _SILENCE_MAX
@@ -66,6 +66,9 @@ class Exchange:
         for attempt in self._attempts:
             attempt.sent = self.sent
             attempt.api_key = self._api_key
+            if attempt.request.refused_token:
+                # The 401 says nothing about the new token.
+                attempt.request.refused_token, attempt.request.trouble = "", None
             attempt.is_single = not self._is_batch
             attempt.cancel = self._drop_one
             attempt.exchange = self
@@ -179,10 +182,10 @@ class Exchange:
             self._lane.submit(attempt)
 
     def _is_outdated(self, outcome: Response | Exception) -> bool:
-        """Return `True` if the API key or the CA was refused, and its file has changed since."""
+        """Return `True` if the API key or the CA was refused, and may have changed since."""
         config = self._lane.cluster.config
         if isinstance(outcome, Response):
-            return outcome.status == 401 and config.api_key(refresh=True) != self._api_key
+            return outcome.status == 401 and self._lane.cluster.refuse(self._api_key)
         if config.tls and isinstance(outcome.__cause__, ssl.SSLCertVerificationError):
             return config.tls.get(refresh=True) is not self._connection.target.tls
         return False

@@ -50,10 +50,11 @@ class Lane:
 
     def submit(self, attempt: Attempt) -> None:
         """Send an attempt now, or with the others of this turn, or when the lane has room."""
-        runtime = self.cluster.runtime
+        runtime, provider = self.cluster.runtime, self.cluster.provider
         may_wait = attempt.is_single and attempt.may_wait
         is_ready = runtime.is_direct and self._node.address and not attempt.needs_token
-        if is_ready and (may_wait or self._is_quiet()):
+        has_token = not provider or (provider.is_fresh() and not attempt.request.refused_token)
+        if is_ready and has_token and (may_wait or self._is_quiet()):
             self._send([attempt])
             return
         queue = self._queues.setdefault(_Kind(attempt.is_single, may_wait, attempt.needs_token), {})
@@ -86,6 +87,12 @@ class Lane:
         return overlapping < _DIRECT_MAX
 
     def _flush(self) -> None:
+        if self.cluster.provider and any(self._queues.values()):
+            self.cluster.provider.when_ready(self._send_queued)
+        else:
+            self._send_queued()
+
+    def _send_queued(self) -> None:
         if not self._node.address:
             self._node.resolver.refresh()
             return
@@ -96,8 +103,19 @@ class Lane:
             attempts = [next(iter(queue))] if is_single else wire.fill_batch(queue)
             for attempt in attempts:
                 del queue[attempt]
-            self._send(attempts)
+            if attempts := list(filter(self._check_token, attempts)):
+                self._send(attempts)
         self._queues = {kind: queue for kind, queue in self._queues.items() if queue}
+
+    def _check_token(self, attempt: Attempt) -> bool:
+        """End the call and return `False` if the provider has no token that the call could send."""
+        provider, request = self.cluster.provider, attempt.request
+        if not provider or provider.token != request.refused_token:
+            return True
+        error = provider.error() or request.trouble
+        assert error
+        request.abort(error)
+        return False
 
     def _admit(self, kind: _Kind) -> bool:
         """Return `True` if a queue may send a request now, and take its token."""

@@ -63,6 +63,8 @@ class Request:
     """For a release: called if the leader accepts the first attempt before its commit."""
     trouble: EvermindError | None = None
     """The call stores its last failure here."""
+    refused_token: str = ""
+    """The call stores the token that has got a 401 since its last request."""
     may_have_arrived: bool = False
     """The call stores whether any attempt has left the client."""
     is_uncertain: bool = False

@@ -24,6 +24,9 @@ _RENEW_BEFORE = 40.0
 _HOLD_OFF_POLL = 5.0
 # The server's limit. Fewer retries use less quota.
 _RETRY_DELAY_MAX_MS = 60_000
+# A call gives up after this many prompt 401s in a row: a provider may never run out of tokens.
+_REFUSALS_MAX = 3
+_REFUSAL_LATE = 1.0
 
 
 class Schedule:
@@ -35,6 +38,7 @@ class Schedule:
     window_end: float | None = None
     """The earliest end of the body's window, if the wait is longer."""
     _failures = 0
+    _refusals = 0
     _was_cut = False
     _body_until = math.inf
 
@@ -62,7 +66,7 @@ class Schedule:
 
     def record_queued(self) -> None:
         """Record that a request has probably waited in the lock's queue, which ends the backoff."""
-        self._failures, self.is_queued = 0, True
+        self._failures, self._refusals, self.is_queued = 0, 0, True
 
     def hedge_time(self, attempt: Attempt, has_spare: bool, is_sole: bool) -> float:
         """Return the time at which an unanswered attempt gets a hedge or a successor."""
@@ -103,7 +107,10 @@ class Schedule:
                 if attempt.is_foreign or (is_cut and (is_sole or self._was_cut)):
                     self._overlap_after = max(1, min(self._overlap_after, age * 0.8))
                 self._was_cut |= is_cut
-        if least and time + least >= self.expires:
+        if error.status == 401:
+            # A late 401 is due to an expiry or a deletion while the request was waiting.
+            self._refusals = self._refusals + 1 if time - attempt.sent < _REFUSAL_LATE else 0
+        if self._refusals >= _REFUSALS_MAX or (least and time + least >= self.expires):
             raise error
         longest = ceiling(self._failures)
         if time + longest > self.waits_until:

@@ -8,6 +8,7 @@ from typing import Any
 
 from evermind._errors import EvermindError, Unavailable, closed
 from evermind._runtime.connection import Connection, Target
+from evermind._runtime.native import start_thread
 from evermind._runtime.task import Cancelled, Steps, Task
 from evermind._runtime.timers import Timers
 
@@ -48,6 +49,28 @@ class Runtime(ABC):
     @abstractmethod
     def call_back(self, function: Callable[[], object], is_optional: bool = True) -> None:
         """Run code of the application soon, outside the core. A backlog may drop optional calls."""
+
+    def call_out(
+        self, function: Callable[[], object], done: Callable[[object], object]
+    ) -> Callable[[], object]:
+        """Run code of the application that may block, and pass its result or exception to `done`.
+
+        Return a function that cancels the call if that is possible. The thread is a daemon, because
+        an executor would delay the interpreter's exit.
+        """
+
+        def run() -> None:
+            try:
+                result = function()
+            except BaseException as error:
+                result = error
+            self.post(partial(done, result))
+
+        try:
+            start_thread("evermind-provider", run)
+        except RuntimeError as error:
+            self.post(partial(done, error))
+        return lambda: None
 
     def spawn(self, steps: Steps[None]) -> None:
         """Run a coroutine in the background. An exception in it stops the runtime."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from evermind._config import ClientConfig, Config, Endpoints, FilePath
@@ -32,13 +32,16 @@ class Client:
     connections and locks. Renewals and the `telemetry` hook run on the loop, so code that blocks it
     for two thirds of a lease can lose the lock. Calls are retried on all endpoints, take effect
     once, and end at most `timeout` after their wait. All times are seconds or a `timedelta`.
+
+    `api_key` may also be an async function, which runs on the loop. A plain function runs on a
+    thread. Each loop has its own token.
     """
 
     def __init__(
         self,
         endpoints: Endpoints = None,
         *,
-        api_key: str | None = None,
+        api_key: str | Callable[[], str | Awaitable[str]] | None = None,
         ca_file: FilePath = None,
         prefix: str = "",
         owner: str | None = None,

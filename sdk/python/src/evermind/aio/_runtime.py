@@ -3,9 +3,10 @@
 import asyncio
 import contextlib
 import contextvars
+import inspect
 import math
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
@@ -38,6 +39,7 @@ class LoopRuntime(Runtime):
         self.on_loop_end: Callable[[], object] = self.stop
         self._context = contextvars.Context()
         self._openings: set[asyncio.Task[None]] = set()
+        self._call_outs: set[asyncio.Task[None]] = set()
         self._ended = asyncio.Event()
         # An eager task starts at once, and needs the fields above.
         self._supervisor = start_task(self._supervise())
@@ -78,6 +80,14 @@ class LoopRuntime(Runtime):
     def call_back(self, function: Callable[[], object], is_optional: bool = True) -> None:
         self.loop.call_soon(guarded, function, context=self._context)
 
+    def call_out(
+        self, function: Callable[[], object], done: Callable[[object], object]
+    ) -> Callable[[], object]:
+        task = start_task(self._call_out(function, done))
+        self._call_outs.add(task)
+        task.add_done_callback(self._call_outs.discard)
+        return task.cancel
+
     def run(self, function: Callable[[], object]) -> None:
         """Run a function of the core now, on the loop's thread."""
         if self.is_stopped or self.pid != os.getpid():
@@ -113,6 +123,25 @@ class LoopRuntime(Runtime):
             raise self.refusal()
         return await future
 
+    async def _call_out(
+        self, function: Callable[[], object], done: Callable[[object], object]
+    ) -> None:
+        result: object
+        try:
+            # An eager task would run the application's code within the core.
+            await asyncio.sleep(0)
+            if inspect.iscoroutinefunction(function):
+                result = function()
+            else:
+                returned = self.loop.create_future()
+                super().call_out(function, partial(_resolve, returned))
+                result = await returned
+            if isinstance(result, Awaitable):
+                result = await result
+        except (Exception, asyncio.CancelledError) as error:
+            result = error
+        self.post(partial(done, result))
+
     def _step_directly(self, task: Task[T]) -> None:
         """Save the only user of the client an iteration of the loop."""
         self.is_direct = True
@@ -142,11 +171,13 @@ class LoopRuntime(Runtime):
                     raise
                 # `asyncio.run` is ending, and waits for this task, for at most `timeout`.
                 self.run(self.on_loop_end)
+        for task in self._call_outs:
+            task.cancel()
         await asyncio.gather(*self._openings, return_exceptions=True)
         # Transports close their sockets in the next iteration of the loop.
         await asyncio.sleep(0)
 
 
-def _resolve(future: "asyncio.Future[None]") -> None:
+def _resolve(future: "asyncio.Future[object]", result: object = None) -> None:
     if not future.done():
-        future.set_result(None)
+        future.set_result(result)
