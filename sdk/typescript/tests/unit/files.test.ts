@@ -9,6 +9,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { Evermind } from '@evermind-sh/sdk';
 
 import { faked, healthy } from '../harness/faked.ts';
+import { jwt } from '../harness/jwt.ts';
 
 const first = `evk_${'a'.repeat(58)}`;
 const second = `evk_${'b'.repeat(58)}`;
@@ -37,6 +38,19 @@ test('a half-written API key is ignored', async () => {
     expect(await nextKey()).toBe(first);
   }
   for (const key of [second, 'chosen-by-an-operator']) {
+    writeFileSync(file, key);
+    expect(await nextKey()).toBe(key);
+  }
+});
+
+test('a half-written JWT is ignored', async () => {
+  const { file, nextKey } = withKeyFile();
+  const [old, fresh] = [jwt(100), jwt(200, 'x'.repeat(12_000))];
+  for (const text of [old, ...[2, 30, -87, -86, -1].map((end) => fresh.slice(0, end))]) {
+    writeFileSync(file, text);
+    expect(await nextKey()).toBe(old);
+  }
+  for (const key of [fresh, first]) {
     writeFileSync(file, key);
     expect(await nextKey()).toBe(key);
   }

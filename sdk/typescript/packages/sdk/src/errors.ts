@@ -81,7 +81,7 @@ export class LockLostError extends EvermindError {}
 export class QuotaExceededError extends EvermindError {}
 /** The licence is unknown, expired or revoked (`licence_inactive`). */
 export class LicenceInactiveError extends EvermindError {}
-/** The API key is missing, unknown or deleted (`unauthorized`). */
+/** The API key or token is refused, or its provider has failed with the error in `cause` (`unauthorized`). */
 export class AuthError extends EvermindError {}
 /** Too many requests, waits, locks or operations (`rate_limited`, `limit_reached`). */
 export class RateLimitedError extends EvermindError {}

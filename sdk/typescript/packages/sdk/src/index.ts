@@ -1,5 +1,5 @@
 export type { Routine } from './client/hold.js';
-export type { EvermindOptions, TelemetryEvent, Trouble } from './client/options.js';
+export type { EvermindOptions, TelemetryEvent, TokenProvider, Trouble } from './client/options.js';
 export type {
   AcquireFailure,
   AcquireOptions,

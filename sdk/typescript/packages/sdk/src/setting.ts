@@ -1,4 +1,5 @@
 import { monotonic } from './clock.js';
+import type { EvermindError } from './errors.js';
 import { redact } from './http/secrets.js';
 
 /** The interval in ms at which a file is read while its value is in use. */
@@ -13,8 +14,12 @@ export interface Files {
 /** A value that may change while the client runs. */
 export interface Setting<T> {
   get(): T;
-  /** Reads the source now, because the value was rejected. */
-  reload(): void;
+  /** Reads the source again, because the value was rejected. */
+  reload(rejected?: T): void;
+  /** Only in an asynchronous source: runs `task` once there is a usable value, or the source has failed. */
+  whenReady?(task: () => void): void;
+  /** Only in an asynchronous source: returns the reason why there is no usable value, if it has failed. */
+  error?(): EvermindError | undefined;
 }
 
 export function fixedSetting<T>(value: T): Setting<T> {

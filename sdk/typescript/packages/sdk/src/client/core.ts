@@ -4,11 +4,10 @@ import type { Grant, GrantOwner, HeldLock } from '../grant.js';
 import type { Call } from '../http/call.js';
 import type { Reply } from '../http/exchange.js';
 import { Transport } from '../http/transport.js';
-import { files } from '../runtime.js';
-import { type Setting, fileSetting, fixedSetting } from '../setting.js';
 import { WaitGroup } from '../wait-group.js';
+import { apiKeyOf } from './api-key.js';
 import { ClockWatch } from './clock-watch.js';
-import { defaultOwner, isWorkerd, variable, warn } from './environment.js';
+import { defaultOwner, isWorkerd, warn } from './environment.js';
 import type { EvermindOptions, TelemetryEvent, Trouble } from './options.js';
 import { Releases } from './releases.js';
 
@@ -16,8 +15,6 @@ import { Releases } from './releases.js';
 const DRAIN_MAX = 2_000;
 /** The mean delay in ms before a candidate or watcher repeats a call that has failed. */
 const REPEAT_AFTER = 1_000;
-/** The form of an API key that the cluster has generated. */
-const GENERATED_KEY = /^evk_[\dA-Za-z]{58}$/;
 
 type Signal = CallOptions['signal'];
 
@@ -143,25 +140,6 @@ function isolated<T>(hook: (event: T) => unknown): (event: T) => void {
       .then(hook)
       .catch(() => undefined);
   };
-}
-
-function apiKeyOf({ apiKey, apiKeyFile }: EvermindOptions): Setting<string> {
-  const key = apiKey ?? (apiKeyFile ? undefined : variable('EVERMIND_API_KEY'));
-  const file = apiKeyFile ?? variable('EVERMIND_API_KEY_FILE');
-  return key === undefined && file ? fileSetting(file, files(), parseApiKey) : fixedSetting(checkApiKey(key));
-}
-
-function parseApiKey(text: string, previous = ''): string {
-  // A half-written file has the start of a generated key, which the rest of another would complete.
-  const isTruncated = text.length < previous.length && GENERATED_KEY.test(text + previous.slice(text.length));
-  if (isTruncated) throw new TypeError('the API key is incomplete');
-  return checkApiKey(text);
-}
-
-function checkApiKey(apiKey: unknown): string {
-  if (typeof apiKey === 'string' && /^[!-~]+$/.test(apiKey)) return apiKey;
-  const fault = apiKey ? 'has characters that are not allowed in an HTTP header' : 'is missing or empty';
-  throw new TypeError(`apiKey ${fault}: set the option, EVERMIND_API_KEY or EVERMIND_API_KEY_FILE`);
 }
 
 /** Returns the response body, or throws its error unless `softFail` applies. */

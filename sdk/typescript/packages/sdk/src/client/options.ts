@@ -1,13 +1,23 @@
 import type { EvermindError, LockLostError } from '../errors.js';
 import type { ConnectionOptions } from '../http/options.js';
 
+/**
+ * Returns an API key, or a JWT that matches a trust rule. The client calls it before the first request,
+ * after half of a JWT's lifetime, and after a 401, but at most once a second. A call is given up after
+ * 30 s. If it fails, the previous token stays in use; without one, requests fail with an `AuthError`.
+ */
+export type TokenProvider = () => string | Promise<string>;
+
 /** Options of the {@link Evermind} constructor. */
 export interface EvermindOptions extends ConnectionOptions {
-  /** An API key, as `evermind keys create` prints it. Default: the variable `EVERMIND_API_KEY`. */
-  readonly apiKey?: string | undefined;
   /**
-   * A file with the API key, which is read again when it changes. Ignored if `apiKey` is set. Default:
-   * the variable `EVERMIND_API_KEY_FILE`, unless `EVERMIND_API_KEY` is set.
+   * An API key, as `evermind keys create` prints it, a JWT that matches a trust rule, or a function that
+   * returns either. Default: the variable `EVERMIND_API_KEY`.
+   */
+  readonly apiKey?: string | TokenProvider | undefined;
+  /**
+   * A file with the API key or JWT, which is read again when it changes. Ignored if `apiKey` is set.
+   * Default: the variable `EVERMIND_API_KEY_FILE`, unless `EVERMIND_API_KEY` is set.
    */
   readonly apiKeyFile?: string | undefined;
   /**

@@ -148,7 +148,7 @@ export class Releases {
   }
 }
 
-/** A 401 confirms nothing, because the API key file may get a new key. */
+/** A 401 confirms nothing, because a file or a provider may have a new API key. */
 function isUnconfirmed(error: EvermindError | undefined): boolean {
   return isUnsure(error) || error?.status === 401;
 }

@@ -5,6 +5,10 @@ import { type Outcome, type Reply, unanswered, wasNeverSent } from './exchange.j
 
 /** The limit of the first backoff in ms. It doubles after each failure. */
 const BACKOFF_FIRST = 50;
+/** A 401 after this many ms is due to an expiry or a deletion while the request was waiting. */
+const REFUSAL_LATE = 1_000;
+/** A call gives up after this many prompt 401s in a row, because a provider may never run out of tokens. */
+const REFUSALS_MAX = 3;
 
 /** The failed requests of one call, and the effect that they may have had. */
 export class Failures {
@@ -24,6 +28,7 @@ export class Failures {
   #lastResponse: Outcome | undefined;
   #last: Outcome | undefined;
   #streak = 0;
+  #refusals = 0;
 
   record(endpoint: Endpoint, outcome: Outcome): void {
     const { reply, error = unanswered() } = outcome;
@@ -35,8 +40,14 @@ export class Failures {
     else if (!rejectsClientId(error)) {
       this.hasReachedCluster ||= error.status !== 421;
       // A proxy's 503 does not prove that nothing was done.
-      this.mayBeApplied ||= error.status !== 429 && !isNothingDone(error);
+      this.mayBeApplied ||= error.status !== 401 && error.status !== 429 && !isNothingDone(error);
     }
+  }
+
+  /** Records a 401 that took `duration` ms. Returns false if another token is unlikely to help. */
+  recordRefusal(duration: number): boolean {
+    this.#refusals = duration < REFUSAL_LATE ? this.#refusals + 1 : 0;
+    return this.#refusals < REFUSALS_MAX;
   }
 
   /** Returns the next delay in ms, with full jitter. `jitter` is uniform over [0, 1). */
@@ -46,7 +57,7 @@ export class Failures {
 
   /** Resets the backoff, because the call was waiting in the lock's queue rather than failing. */
   resetBackoff(): void {
-    this.#streak = 0;
+    this.#streak = this.#refusals = 0;
   }
 
   /** Returns the result of a call that gives up: a response, or the reason why there is none. */

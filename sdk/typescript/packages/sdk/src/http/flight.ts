@@ -69,12 +69,12 @@ export class Flight {
   ended = this.sent;
   /** Scales the backoff after a failure: uniform over [0, 1). */
   readonly jitter = Math.random();
+  readonly apiKey: string | undefined;
   isOverdue = false;
   readonly #wire: Wire;
   readonly #entries: readonly Entry[];
   /** The calls that still want the response. */
   readonly #waiting = new Set<Passenger>();
-  readonly #apiKey: string | undefined;
   readonly #request: HttpRequest;
   readonly #onEnd: () => void;
   #isOpen = true;
@@ -95,12 +95,12 @@ export class Flight {
     this.#wire = wire;
     this.#entries = entries;
     this.#onEnd = onEnd;
-    this.#apiKey = wire.apiKey?.get();
+    this.apiKey = wire.apiKey?.get();
     const { call, traceparent } = entries[0].passenger;
     const { path, body, numbering } =
       entries.length > 1 ? join(entries.map(({ message }) => message)) : entries[0].message;
     const headers: Record<string, string> = {};
-    if (this.#apiKey) headers['Authorization'] = `Bearer ${this.#apiKey}`;
+    if (this.apiKey) headers['Authorization'] = `Bearer ${this.apiKey}`;
     if (body) headers['Content-Type'] = 'application/json';
     if (numbering) {
       headers['Evermind-Client'] = numbering.client;
@@ -188,7 +188,7 @@ export class Flight {
       return;
     }
     if (response.status === 202 && this.#request.onHead) response = withFinalStatus(response);
-    if (response.status === 401) this.#wire.apiKey?.reload();
+    if (response.status === 401) this.#wire.apiKey?.reload(this.apiKey);
     if (this.isBatch) this.#receiveBatch(response);
     else for (const passenger of this.#waiting) this.#deliver(passenger, response, false);
     if (this.#entries[0]?.message.path.startsWith('/lock/'))
@@ -211,8 +211,10 @@ export class Flight {
 
   #deliver(passenger: Passenger, response: HttpResponse, hasBatchFailed: boolean): void {
     const reply = read(this.#request, response, this.sent, this.ended, this.#wire.prefix);
-    const hasNewKey = response.status === 401 && this.#wire.apiKey?.get() !== this.#apiKey;
-    const temporary = hasBatchFailed || hasNewKey || isTemporary(reply);
+    const { apiKey } = this.#wire;
+    // A provider's next token is not known yet. The call checks it before its next request.
+    const mayHaveNewKey = response.status === 401 && (!!apiKey?.whenReady || apiKey?.get() !== this.apiKey);
+    const temporary = hasBatchFailed || mayHaveNewKey || isTemporary(reply);
     passenger.onOutcome(this, { reply, error: reply.error, temporary, broken: false });
   }
 

@@ -13,6 +13,8 @@ const CAPACITY: Record<LaneName, number> = { renewals: 4, releases: 4, calls: 16
 /** A call, as the lane that queues it sees it. */
 export interface QueuedCall extends Passenger {
   readonly isBatchable: boolean;
+  /** Ends the call and returns false if the provider has no token that the call could send. */
+  checkToken(): boolean;
   /** Returns the endpoints that may get the next request, best first. */
   candidates(): readonly Endpoint[];
   /** Returns the content of the next request. */
@@ -98,12 +100,19 @@ export class Lane {
 
   readonly #flush = (): void => {
     this.#isScheduled = false;
+    const { apiKey } = this.#wire;
+    if (apiKey?.whenReady) apiKey.whenReady(this.#sendQueued);
+    else this.#sendQueued();
+  };
+
+  readonly #sendQueued = (): void => {
     if (this.#charged.size > 0) this.#drain(this.#charged);
     this.#drain(this.#free);
   };
 
   #drain(queue: Set<QueuedCall>): void {
     for (const call of queue) {
+      if (!call.checkToken()) continue;
       const candidates = call.candidates();
       const endpoint = this.#choose(candidates);
       if (!endpoint) {
@@ -146,7 +155,7 @@ export class Lane {
     if (monotonic() < (endpoint.singlesUntil[this.#name] ?? 0)) return entries;
     let bytes = sizeOf(entries[0].message);
     for (const call of queue) {
-      if (!call.isBatchable || this.#choose(call.candidates()) !== endpoint) continue;
+      if (!call.isBatchable || this.#choose(call.candidates()) !== endpoint || !call.checkToken()) continue;
       const message = call.message();
       bytes += sizeOf(message);
       if (bytes > BYTES_MAX) break;

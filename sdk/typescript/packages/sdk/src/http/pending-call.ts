@@ -1,6 +1,7 @@
 import { monotonic } from '../clock.js';
 import type { JobOutcome } from '../contract.js';
 import { EvermindError, isDecision } from '../errors.js';
+import type { Setting } from '../setting.js';
 import { TIMER_MAX, onAbort, reasonOf, timeLimit } from '../timers.js';
 import { Attempts } from './attempts.js';
 import { type Message, isBatchable } from './batch.js';
@@ -21,6 +22,7 @@ import { Wait } from './wait.js';
 export interface Route {
   /** The client's option, in ms. */
   readonly timeout: number;
+  readonly apiKey: Setting<string> | undefined;
   readonly endpoints: Endpoints;
   readonly lanes: Record<LaneName, Lane>;
   readonly budget: RetryBudget;
@@ -54,6 +56,8 @@ export class PendingCall implements QueuedCall {
   /** The endpoint that must get the next request, and the endpoint that should not. */
   #pinned: Endpoint | undefined;
   #avoided: Endpoint | undefined;
+  /** The token that has got a 401 since the last request. A provider without a token has '' too. */
+  #refusedToken: string | undefined = '';
   #resolve!: (reply: Reply) => void;
   #reject!: (reason: unknown) => void;
   readonly #stopTimer: () => void;
@@ -102,6 +106,13 @@ export class PendingCall implements QueuedCall {
     this.#reject(reason);
   }
 
+  checkToken(): boolean {
+    const { apiKey } = this.#route;
+    if (!apiKey?.whenReady || apiKey.get() !== this.#refusedToken) return true;
+    this.#giveUp();
+    return false;
+  }
+
   candidates(): readonly Endpoint[] {
     const { all } = this.#route.endpoints;
     const last = this.call.sticky?.endpoint;
@@ -141,7 +152,7 @@ export class PendingCall implements QueuedCall {
 
   onSent(flight: Flight): Timing {
     this.#attempts.add(flight, this.#wait?.part);
-    this.#pinned = this.#avoided = undefined;
+    this.#pinned = this.#avoided = this.#refusedToken = undefined;
     const { once, pollTimeout } = this.call;
     // A poll is not hedged, because each request counts against the server's limit on watchers.
     if (once ?? pollTimeout) return { overdue: Infinity, limit: pollTimeout ?? TIMER_MAX };
@@ -246,6 +257,13 @@ export class PendingCall implements QueuedCall {
     const isReplaced = this.#wait && flight.isOverdue && !outcome.reply && !outcome.broken;
     if (!isReplaced) endpoints.markSlow(flight.endpoint);
     if (this.#attempts.hasTimely) return;
+    if (outcome.reply && outcome.error?.status === 401) {
+      this.#refusedToken = flight.apiKey;
+      if (!failures.recordRefusal(flight.ended.monotonic - flight.sent.monotonic)) {
+        this.#finish(outcome.reply);
+        return;
+      }
+    }
     if (this.#wait?.recordFailure(flight, outcome, endpoints.all.length === 1)) failures.resetBackoff();
     if (outcome.error?.code === 'restoring' && this.#attempts.size === 0) this.#wait?.shortenAfter(0);
     // A wait needs its successor, even at a node that has one of its requests.
@@ -328,7 +346,9 @@ export class PendingCall implements QueuedCall {
 
   #giveUp(): void {
     const isInDoubt = this.call.once && this.#attempts.size > 0;
-    const result = this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered();
+    const noToken = this.#attempts.hasTimely ? undefined : this.#route.apiKey?.error?.();
+    const result =
+      noToken ?? (this.#failures && !isInDoubt ? this.#failures.result(this.call) : unanswered());
     if (EvermindError.is(result)) this.abort(result);
     else this.#finish(result);
   }

@@ -81,9 +81,11 @@ export class Transport implements Runner {
     };
     this.timeout = timeout;
     this.region = region;
-    this.tenant = JSON.stringify([urls, apiKey?.get()]);
+    // The tenant of a provider's tokens is unknown.
+    this.tenant = JSON.stringify([urls, apiKey?.whenReady ? Math.random() : apiKey?.get()]);
     this.#route = {
       timeout,
+      apiKey,
       endpoints,
       lanes,
       budget,
