@@ -1,6 +1,9 @@
-//! `evermind keys`: a team creates, lists and deletes its own API keys with its licence key.
+//! `evermind keys`: a team creates, lists and deletes its own API keys with its licence key. An
+//! operator also creates trust rules, and applies a file of them.
 
+mod apply;
 mod issue;
+mod trust_rule;
 
 use std::io::{IsTerminal as _, Read as _};
 use std::process::ExitCode;
@@ -22,8 +25,9 @@ use crate::cli::output::{self, Output};
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 
 const STDIN_BYTES_MAX: u64 = 4096;
+const PERMISSIONS: [&str; 4] = ["acquire", "read", "force", "hold"];
 
-/// Create, list and delete API keys
+/// Create, list and delete API keys and trust rules
 #[derive(Debug, clap::Args)]
 #[command(after_help = help::KEYS_TABLE)]
 pub(crate) struct Args {
@@ -33,9 +37,20 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Team(Box<TeamCommand>),
+    Apply(Box<apply::Args>),
+}
+
+/// The commands that accept a licence key.
+#[derive(Debug, Subcommand)]
+enum TeamCommand {
     /// Create an API key and print it (shown only once)
     ///
     /// Needs a licence key or, without one, the admin token.
+    ///
+    /// With --issuer, the key has a trust rule in place of a secret: a JSON Web Token that matches
+    /// the rule acts as the key. This needs the admin token, and prints the key's id.
     #[command(after_help = "Only the key is written to stdout:\n  \
         export EVERMIND_API_KEY=$(evermind keys create)")]
     Create {
@@ -45,6 +60,8 @@ enum Command {
         operator: issue::Args,
         #[command(flatten)]
         common: TeamArgs,
+        #[command(flatten)]
+        rule: Box<trust_rule::Args>,
     },
     /// List the licence's API keys (without their secrets)
     ///
@@ -82,7 +99,7 @@ struct Terms {
     prefix: Option<String>,
     /// Permission to grant (repeatable): acquire (includes extend and release), read, force (break
     /// locks and evict waiters), or hold (place and end holds, and leases above 24h) [default: acquire and read]
-    #[arg(long, value_name = "PERMISSION", value_parser = ["acquire", "read", "force", "hold"])]
+    #[arg(long, value_name = "PERMISSION", value_parser = PERMISSIONS)]
     allow: Vec<String>,
 }
 
@@ -108,6 +125,13 @@ struct TeamArgs {
 }
 
 impl TeamArgs {
+    /// Returns `true` if a licence key is set, even an empty one: a script that has failed to get
+    /// its licence key must not get an API key of another tenant.
+    fn has_licence_key(&self) -> Result<bool, Failure> {
+        let is_blank = std::env::var_os("EVERMIND_LICENCE_KEY").is_some_and(|key| key.is_empty());
+        Ok(is_blank || self.licence_key.is_some() || self.nodes.licence_key()?.is_some())
+    }
+
     fn licence_key(&self) -> Result<String, Failure> {
         let key = self.licence_key.clone().or(self.nodes.licence_key()?);
         match key.as_deref().map(str::trim) {
@@ -120,15 +144,29 @@ impl TeamArgs {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let (Command::Create { common, .. }
-    | Command::List { common }
-    | Command::Delete { common, .. }) = &args.command;
-    if let Command::Create {
-        terms, operator, ..
-    } = &args.command
-        && let Some(client) = operator.client(common)?
+    match &args.command {
+        Command::Team(command) => run_for_team(command),
+        Command::Apply(apply) => apply.run(),
+    }
+}
+
+fn run_for_team(command: &TeamCommand) -> Result<ExitCode, Failure> {
+    let (TeamCommand::Create { common, .. }
+    | TeamCommand::List { common }
+    | TeamCommand::Delete { common, .. }) = command;
+    if let TeamCommand::Create {
+        terms,
+        operator,
+        rule,
+        ..
+    } = command
     {
-        return single_threaded()?.block_on(operator.run(&client, terms, common.json));
+        if let Some(request) = rule.request(terms)? {
+            return single_threaded()?.block_on(operator.create_rule(common, &request));
+        }
+        if let Some(client) = operator.client(common)? {
+            return single_threaded()?.block_on(operator.run(&client, terms, common.json));
+        }
     }
     let licence_key = &common.licence_key()?;
     let client = Client::without_key(common.nodes.urls()?)
@@ -136,8 +174,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
         .fail_fast();
     let client = common.nodes.trusted_by(client)?;
     let runtime = single_threaded()?;
-    let outcome = match &args.command {
-        Command::List { .. } => {
+    let outcome = match command {
+        TeamCommand::List { .. } => {
             let reading = client.own_licence(licence_key);
             let licence = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, reading));
             licence.map(|licence| Output {
@@ -145,7 +183,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 json: licence.body,
             })
         }
-        Command::Create { terms, .. } => {
+        TeamCommand::Create { terms, .. } => {
             let request = ApiKeyRequest {
                 licence_key: licence_key.clone(),
                 name: terms.name.clone(),
@@ -161,7 +199,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 announce(created, hint)
             })
         }
-        Command::Delete { api_key, .. } => {
+        TeamCommand::Delete { api_key, .. } => {
             let api_key = argument_or_stdin(api_key, std::io::stdin())?;
             let deletion = client.delete_api_key(licence_key, check(SecretKind::ApiKey, &api_key)?);
             let deleted = runtime.block_on(progress::wait_for(&client, NO_RESPONSE_YET, deletion));

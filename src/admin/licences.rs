@@ -254,7 +254,7 @@ fn parse(body: &str) -> Value {
     serde_json::from_str(body).unwrap_or_default()
 }
 
-fn failure(error: Error) -> Failure {
+pub(super) fn failure(error: Error) -> Failure {
     let (code, hint) = match error.code() {
         Some(Code::Unauthorized) => (
             exit::REFUSED,

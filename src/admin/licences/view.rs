@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use evermind_client::{ApiKeyInfo, LicenceInfo, UsageInfo};
+use evermind_client::{ApiKeyInfo, LicenceInfo, TrustRule, UsageInfo};
 use evermind_process::escape;
 
 use crate::cli::table;
@@ -106,7 +106,36 @@ pub(crate) fn key_table(licence: &LicenceInfo) -> String {
         "PERMISSIONS",
         "PREFIX",
     ];
-    table::render(&header, &rows)
+    table::render(&header, &rows) + &rule_table(keys)
+}
+
+/// Returns the trust rules as a table after an empty line, or nothing if there are none.
+fn rule_table(keys: &[ApiKeyInfo]) -> String {
+    let row = |id: &str, rule: &TrustRule| {
+        let source = match (&rule.jwks, &rule.ca) {
+            (Some(_), _) => "inline",
+            (None, Some(_)) => "discovery, own CA",
+            (None, None) => "discovery",
+        };
+        let mut patterns = vec![format!("sub={}", rule.subject)];
+        patterns.extend((rule.claims.iter()).map(|(name, pattern)| format!("{name}={pattern}")));
+        let cells = [
+            id,
+            &rule.issuer,
+            &rule.audience,
+            source,
+            &patterns.join(" "),
+        ];
+        cells.map(str::to_owned).to_vec()
+    };
+    let rows: Vec<_> = (keys.iter())
+        .filter_map(|key| Some(row(&key.id, key.trust_rule.as_ref()?)))
+        .collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let header = ["TRUST RULE", "ISSUER", "AUDIENCE", "SIGNING KEYS", "CLAIMS"];
+    format!("\n{}", table::render(&header, &rows))
 }
 
 /// Shortens an RFC 3339 time: `2027-01-31` for midnight, else `2027-01-31 12:00:05Z` without
@@ -157,6 +186,23 @@ mod tests {
             "ID     NAME    IDENTITY  STATUS  USED  LIMIT  PERIOD  EXPIRES\n\
              lic_2  team a  id-1      active  12    1000   month   -\n\
              lic_2  team a  id-1      active  12    -      month   2027-01-31\n"
+        );
+    }
+
+    #[test]
+    fn trust_rules_follow_the_keys() {
+        let mut licence = licence();
+        licence.keys.as_mut().unwrap()[1].trust_rule = Some(TrustRule {
+            issuer: "https://ci".into(),
+            audience: "locks".into(),
+            subject: "repo:acme/*".into(),
+            claims: [("ref".into(), "main".into())].into(),
+            ..TrustRule::default()
+        });
+        assert_eq!(
+            key_table(&licence).split_once("\n\n").unwrap().1,
+            "TRUST RULE  ISSUER      AUDIENCE  SIGNING KEYS  CLAIMS\n\
+             key_4       https://ci  locks     discovery     sub=repo:acme/* ref=main\n"
         );
     }
 

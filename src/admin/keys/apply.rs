@@ -1,0 +1,202 @@
+//! `evermind keys apply`: makes the licences and trust rules equal to a file.
+//!
+//! Each change is one request. The next run plans from the cluster's state again, so it completes
+//! a run that failed.
+
+mod diff;
+mod file;
+mod plan;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::UNIX_EPOCH;
+
+use evermind_client::{
+    Client, CreateLicenceRequest, Error, LicenceInfo, TrustRuleRequest, UpdateLicenceRequest,
+};
+use evermind_process::exit::{Failure, UNAVAILABLE};
+use evermind_process::runtime::single_threaded;
+use evermind_process::say;
+use serde_json::json;
+
+use self::diff::Diff;
+use self::file::{Date, Licence, Rule};
+use self::plan::Change;
+use super::trust_rule;
+use crate::admin::licences::{self, all_pages};
+use crate::cli::admin_connection::AdminConnection;
+use crate::cli::duration::as_ms;
+use crate::cli::progress::{self, NO_RESPONSE_YET};
+use crate::cli::{output, plural};
+
+const FORMAT: &str = r#"The file:
+  [[licences]]
+  name = "ci"               # identifies the licence; "built-in" is the built-in licence
+  identity = "ci"           # optional, as are limit, period and expires
+  [[licences.rules]]
+  issuer = "https://token.actions.githubusercontent.com"
+  audience = "evermind"
+  subject = "repo:acme/*"
+  claims = { ref = "refs/heads/main" }  # optional, as are name, prefix and expires
+  allow = ["acquire", "read"]           # optional
+  jwks = '{"keys": […]}'                # optional; or ca, with PEM text"#;
+
+/// Make the licences and trust rules equal to a TOML file
+///
+/// Needs the admin token. Trust rules that the file lacks are deleted, and a changed rule is
+/// replaced atomically. API keys with a secret are neither created nor deleted. No secret is
+/// printed, not even the key of a new licence: use `evermind keys create --licence`.
+///
+/// The whole file is checked before the first change. After a failure, run the command again.
+#[derive(Debug, clap::Args)]
+#[command(after_help = FORMAT)]
+pub(super) struct Args {
+    /// The file, or - for stdin
+    file: PathBuf,
+    /// Print the changes without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// Permit revoking the licences that the file lacks, which is permanent and disables all their
+    /// API keys. Also needed to delete every trust rule
+    #[arg(long)]
+    allow_revoke: bool,
+    #[command(flatten)]
+    connection: AdminConnection,
+    /// Print the changes as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Args {
+    pub(super) fn run(&self) -> Result<ExitCode, Failure> {
+        let file = if self.file.as_os_str() == "-" {
+            let text = std::io::read_to_string(std::io::stdin());
+            let text = text.map_err(|error| Failure::caused_by("cannot read stdin", &error))?;
+            file::parse(&text, "stdin")?
+        } else {
+            file::parse(&trust_rule::read(&self.file)?, &self.file.to_string_lossy())?
+        };
+        let client = self.connection.client()?.fail_fast();
+        single_threaded()?.block_on(self.apply(&client, &file))?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn apply(&self, client: &Client, file: &[Licence]) -> Result<(), Failure> {
+        let cluster = progress::wait_for(client, NO_RESPONSE_YET, read(client)).await;
+        let cluster = cluster.map_err(licences::failure)?;
+        let now = Date(as_ms(UNIX_EPOCH.elapsed().unwrap_or_default()));
+        let changes = plan::plan(file, &cluster, now)?;
+        if let Some(danger) = plan::danger(file, &changes).filter(|_| !self.allow_revoke) {
+            let danger = format!("this file would {danger}, which needs --allow-revoke");
+            if !self.dry_run {
+                return Err(Failure::usage(danger).hint(
+                    "nothing was changed; check that the file is complete, and see the changes with --dry-run. To rename a licence, first run `evermind licences update ID --name NAME`",
+                ));
+            }
+            say!("warning: {danger}");
+        }
+        let mut created = BTreeMap::new();
+        for change in &changes {
+            if !self.dry_run {
+                let making = make(client, change, &mut created);
+                let made = progress::wait_for(client, NO_RESPONSE_YET, making).await;
+                made.map_err(|error| failure(change, error))?;
+            }
+            if !self.json {
+                output::write(&Diff::of(change).to_string())?;
+            }
+        }
+        if self.json {
+            let changes: Vec<_> = changes.iter().map(Diff::of).collect();
+            return output::line(
+                &json!({ "dryRun": self.dry_run, "changes": changes }).to_string(),
+            );
+        }
+        let verb = if self.dry_run { "would make" } else { "made" };
+        say!("{verb} {}", plural::count(changes.len(), "change"));
+        Ok(())
+    }
+}
+
+/// Returns all licences with their API keys.
+async fn read(client: &Client) -> Result<Vec<LicenceInfo>, Error> {
+    let (_, mut licences) = all_pages(client).await?;
+    for licence in licences.iter_mut().filter(|licence| licence.api_keys > 0) {
+        *licence = client.licence(&licence.id).await?.value;
+    }
+    Ok(licences)
+}
+
+/// `created` collects the ids of new licences, by name.
+async fn make(
+    client: &Client,
+    change: &Change<'_>,
+    created: &mut BTreeMap<String, String>,
+) -> Result<(), Error> {
+    match change {
+        Change::CreateLicence(new) => {
+            let request = CreateLicenceRequest {
+                name: new.name.clone(),
+                identity: new.identity.clone(),
+                limit: new.limit,
+                period: new.period.clone(),
+                expires: new.expires.map(String::from),
+                soft_fail: false,
+            };
+            let id = client.create_licence(&request).await?.value.id;
+            created.insert(new.name.clone(), id);
+            Ok(())
+        }
+        Change::UpdateLicence(old, new) => {
+            // The server refuses a date that has passed, even an unchanged one.
+            let is_changed = plan::expiry(old) != new.expires;
+            let request = UpdateLicenceRequest {
+                limit: Some(new.limit),
+                expires: is_changed.then(|| new.expires.map(String::from)),
+                ..UpdateLicenceRequest::default()
+            };
+            client.update_licence(&old.id, &request).await
+        }
+        Change::DeleteRule(licence, (key, _)) => {
+            client.delete_licence_key(&licence.id, key).await.map(drop)
+        }
+        Change::ReplaceRule(licence, (key, _), new) => {
+            create_rule(client, &licence.id, new, Some(key)).await
+        }
+        Change::CreateRule(current, licence, new) => {
+            let id = current.map_or_else(|| &created[&licence.name], |current| &current.id);
+            create_rule(client, id, new, None).await
+        }
+        Change::RevokeLicence(old) => client.revoke_licence(&old.id).await,
+    }
+}
+
+async fn create_rule(
+    client: &Client,
+    licence: &str,
+    rule: &Rule,
+    replaces: Option<&str>,
+) -> Result<(), Error> {
+    let request = TrustRuleRequest {
+        trust_rule: rule.trust_rule(),
+        name: rule.name.clone(),
+        expires: rule.expires.map(String::from),
+        prefix: rule.prefix.clone(),
+        permissions: Some(rule.allow.iter().cloned().collect()),
+        replaces: replaces.map(str::to_owned),
+    };
+    trust_rule::warn(&client.create_trust_rule(licence, &request).await?.value);
+    Ok(())
+}
+
+fn failure(change: &Change<'_>, error: Error) -> Failure {
+    let mut failure = trust_rule::failure(error);
+    let diff = Diff::of(change).to_string();
+    let heading = diff.lines().next().unwrap_or_default();
+    failure.message = format!("stopped at `{heading}`: {}", failure.message);
+    if failure.code == UNAVAILABLE {
+        return failure.hint("run the command again to make the remaining changes");
+    }
+    failure
+}

@@ -1,0 +1,216 @@
+//! The changes that make the licences and trust rules of a cluster equal to a file.
+
+use evermind_client::{LicenceInfo, LicenceStatus, Period};
+use evermind_process::exit::Failure;
+
+use super::file::{Date, Licence, Rule};
+
+/// The name of the built-in licence in the file, even if it was renamed in the cluster.
+const BUILT_IN: &str = "built-in";
+
+/// The ways to pair a stored rule with its successor, best first. Conditions precede names: if two
+/// rules swap their names, their tokens must stay valid, and the server refuses an equal rule.
+const PAIRINGS: [fn(&Rule, &Rule) -> bool; 5] = [
+    |old, new| old.trust_rule() == new.trust_rule(),
+    Rule::has_conditions_of,
+    |old, new| old.has_name_of(new) && old.has_audience_of(new),
+    Rule::has_audience_of,
+    Rule::has_name_of,
+];
+
+/// A trust rule in the cluster, with the id of its API key.
+pub(super) type Stored<'a> = (&'a str, Rule);
+
+/// One request to the cluster.
+#[derive(Debug)]
+pub(super) enum Change<'a> {
+    CreateLicence(&'a Licence),
+    UpdateLicence(&'a LicenceInfo, &'a Licence),
+    DeleteRule(&'a LicenceInfo, Stored<'a>),
+    ReplaceRule(&'a LicenceInfo, Stored<'a>, &'a Rule),
+    /// The licence is `None` if this plan creates it.
+    CreateRule(Option<&'a LicenceInfo>, &'a Licence, &'a Rule),
+    RevokeLicence(&'a LicenceInfo),
+}
+
+impl Change<'_> {
+    /// Orders a plan. A rule needs an active licence. Old rules go before new ones come, so that no
+    /// token matches two, and an issuer and audience are free for another licence. The only step
+    /// that cannot be undone is last.
+    fn phase(&self) -> u8 {
+        match self {
+            Self::CreateLicence(_) | Self::UpdateLicence(..) => 0,
+            Self::DeleteRule(..) => 1,
+            Self::ReplaceRule(..) => 2,
+            Self::CreateRule(..) => 3,
+            Self::RevokeLicence(_) => 4,
+        }
+    }
+}
+
+/// Returns the changes in the order in which to make them. `cluster` has all licences with their
+/// keys. Fails if a change is impossible.
+pub(super) fn plan<'a>(
+    file: &'a [Licence],
+    cluster: &'a [LicenceInfo],
+    now: Date,
+) -> Result<Vec<Change<'a>>, Failure> {
+    let mut changes = Vec::new();
+    for wanted in file {
+        let Some(current) = find(wanted, cluster)? else {
+            check_dates(wanted, None, now)?;
+            changes.push(Change::CreateLicence(wanted));
+            for rule in &wanted.rules {
+                check_dates(wanted, Some(rule), now)?;
+                changes.push(Change::CreateRule(None, wanted, rule));
+            }
+            continue;
+        };
+        if expiry(current) != wanted.expires {
+            check_dates(wanted, None, now)?;
+        }
+        if (current.limit, expiry(current)) != (wanted.limit, wanted.expires) {
+            changes.push(Change::UpdateLicence(current, wanted));
+        }
+        for change in rule_changes(file, current, wanted) {
+            if let Change::CreateRule(.., rule) | Change::ReplaceRule(.., rule) = &change {
+                check_dates(wanted, Some(rule), now)?;
+            }
+            changes.push(change);
+        }
+    }
+    for current in cluster {
+        if file.iter().any(|wanted| is_named(current, &wanted.name)) {
+            continue;
+        }
+        // The rules of a revoked licence still occupy their issuer and audience.
+        changes.extend(stored(current).map(|old| Change::DeleteRule(current, old)));
+        if current.status != LicenceStatus::Revoked && !current.built_in {
+            changes.push(Change::RevokeLicence(current));
+        }
+    }
+    changes.sort_by_key(Change::phase);
+    Ok(changes)
+}
+
+/// Describes the changes that need `--allow-revoke`, because a truncated file would cause them too.
+pub(super) fn danger(file: &[Licence], changes: &[Change<'_>]) -> Option<String> {
+    let revoked = changes.iter().filter_map(|change| match change {
+        Change::RevokeLicence(old) => Some(format!("{} ({})", old.id, old.name)),
+        _ => None,
+    });
+    let revoked = revoked.collect::<Vec<_>>().join(", ");
+    if !revoked.is_empty() {
+        return Some(format!("revoke {revoked} permanently, with all API keys"));
+    }
+    let ends_access = |change: &Change<'_>| match change {
+        Change::DeleteRule(licence, _) => licence.status != LicenceStatus::Revoked,
+        _ => false,
+    };
+    let has_no_rules = file.iter().all(|licence| licence.rules.is_empty());
+    (has_no_rules && changes.iter().any(ends_access)).then(|| "delete every trust rule".to_owned())
+}
+
+pub(super) fn expiry(licence: &LicenceInfo) -> Option<Date> {
+    Date::parse(licence.expires.as_deref())
+}
+
+fn is_named(licence: &LicenceInfo, name: &str) -> bool {
+    let own = if licence.built_in {
+        BUILT_IN
+    } else {
+        &licence.name
+    };
+    own == name && licence.status != LicenceStatus::Revoked
+}
+
+/// Returns the licence that an entry of the file describes, or `None` if it must be created.
+fn find<'a>(
+    wanted: &Licence,
+    cluster: &'a [LicenceInfo],
+) -> Result<Option<&'a LicenceInfo>, Failure> {
+    let name = &wanted.name;
+    let mut named = cluster.iter().filter(|licence| is_named(licence, name));
+    let found = match (named.next(), named.next()) {
+        (None, _) if name == BUILT_IN => {
+            return Err(Failure::usage("the cluster has no active built-in licence")
+                .hint("give the licence another name in the file"));
+        }
+        (None, _) => return Ok(None),
+        (Some(one), Some(other)) => {
+            let both = format!("{} and {} are both named {name:?}", one.id, other.id);
+            return Err(Failure::usage(both)
+                .hint("rename one with `evermind licences update ID --name NAME`"));
+        }
+        (Some(found), None) => found,
+    };
+    let LicenceInfo {
+        id,
+        identity,
+        period,
+        ..
+    } = found;
+    if wanted.identity.as_ref().unwrap_or(identity) != identity
+        || wanted.period.as_ref().unwrap_or(&Period::Month) != period
+    {
+        let fault = format!("licence {name:?}: the identity and the period of {id} cannot change");
+        return Err(Failure::usage(fault).hint(format!(
+            "write identity = \"{identity}\" and period = \"{period}\", or add a licence with another name"
+        )));
+    }
+    Ok(Some(found))
+}
+
+fn stored(licence: &LicenceInfo) -> impl Iterator<Item = Stored<'_>> {
+    let keys = licence.keys.iter().flatten();
+    keys.filter_map(|key| Some((key.id.as_str(), Rule::of(key)?)))
+}
+
+fn rule_changes<'a>(
+    file: &[Licence],
+    current: &'a LicenceInfo,
+    wanted: &'a Licence,
+) -> Vec<Change<'a>> {
+    // A rule whose issuer and audience move to another licence must be gone before any replacement.
+    let (moved, mut old): (Vec<_>, Vec<_>) = stored(current).partition(|(_, old)| {
+        let others = file.iter().filter(|other| other.name != wanted.name);
+        let mut rules = others.flat_map(|other| &other.rules);
+        rules.any(|rule| rule.has_audience_of(old))
+    });
+    let mut new: Vec<_> = wanted.rules.iter().collect();
+    let mut changes = Vec::new();
+    for is_pair in PAIRINGS {
+        new.retain(|&rule| {
+            let Some(at) = old.iter().position(|(_, old)| is_pair(old, rule)) else {
+                return true;
+            };
+            let paired = old.remove(at);
+            if paired.1 != *rule {
+                changes.push(Change::ReplaceRule(current, paired, rule));
+            }
+            false
+        });
+    }
+    let deleted = moved.into_iter().chain(old);
+    changes.extend(deleted.map(|old| Change::DeleteRule(current, old)));
+    changes.extend((new.into_iter()).map(|rule| Change::CreateRule(Some(current), wanted, rule)));
+    changes
+}
+
+/// Fails if the licence or the rule has expired. The server refuses to write such an entry.
+fn check_dates(licence: &Licence, rule: Option<&Rule>, now: Date) -> Result<(), Failure> {
+    let dates = [licence.expires, rule.and_then(|rule| rule.expires)];
+    let Some(date) = dates.into_iter().flatten().find(|date| *date <= now) else {
+        return Ok(());
+    };
+    let date = String::from(date);
+    let fault = format!(
+        "licence {:?}: a new or changed entry expired at {date}",
+        licence.name
+    );
+    Err(Failure::usage(fault).hint("set a later date, or remove the entry"))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;

@@ -1,0 +1,199 @@
+use serde_json::json;
+
+use super::super::diff::Diff;
+use super::super::file::parse;
+use super::*;
+
+/// 2030-01-01.
+const NOW: Date = Date(1_893_456_000_000);
+
+fn licence(name: &str, more: &str) -> String {
+    format!("[[licences]]\nname = '{name}'\n{more}\n")
+}
+
+fn rule(audience: &str, subject: &str, more: &str) -> String {
+    let conditions = format!("audience = '{audience}'\nsubject = '{subject}'");
+    format!("[[licences.rules]]\nissuer = 'https://ci'\n{conditions}\n{more}\n")
+}
+
+/// Returns the cluster that a file describes. Each licence also has an API key with a secret.
+fn cluster(text: &str) -> Vec<LicenceInfo> {
+    let mut ids = 1..;
+    let file = parse(text, "old").unwrap();
+    let licences = file.iter().zip(1..).map(|(licence, number)| {
+        let rules = licence.rules.iter().zip(&mut ids).map(|(rule, id)| {
+            json!({
+                "id": format!("key_{id}"), "name": rule.name, "prefix": rule.prefix,
+                "expires": rule.expires, "permissions": rule.allow, "trustRule": rule.trust_rule(),
+            })
+        });
+        let keys: Vec<_> = rules.chain([json!({ "id": "key_0" })]).collect();
+        json!({
+            "id": format!("lic_{number}"), "name": licence.name, "identity": "t", "used": 0,
+            "status": "active", "builtIn": licence.name == BUILT_IN, "limit": licence.limit,
+            "period": "month", "expires": licence.expires, "apiKeys": keys.len(), "keys": keys,
+        })
+    });
+    serde_json::from_value(licences.collect()).unwrap()
+}
+
+/// Returns the heading of each change, and then the danger; or else the error message.
+fn outcome(cluster: &[LicenceInfo], text: &str) -> Vec<String> {
+    let planned = parse(text, "new").and_then(|file| {
+        let changes = plan(&file, cluster, NOW)?;
+        let diffs = changes.iter().map(|change| Diff::of(change).to_string());
+        let headings = diffs.map(|diff| diff.lines().next().unwrap().replace('"', ""));
+        Ok(headings.chain(danger(&file, &changes)).collect())
+    });
+    planned.unwrap_or_else(|failure| vec![format!("error: {}", failure.message)])
+}
+
+#[track_caller]
+fn assert_plan(old: &[&str], new: &[&str], expected: &[&str]) {
+    assert_eq!(outcome(&cluster(&old.concat()), &new.concat()), expected);
+}
+
+#[test]
+fn another_spelling_is_no_change() {
+    let old = rule("x", "s", "expires = '2031-01-01'");
+    let more = "expires = 2031-01-01T01:00:00+01:00\nallow = ['read', 'acquire']";
+    let new = licence("a", "identity = 't'\nperiod = 'month'") + &rule("x", "s", more);
+    assert_plan(&[&licence("a", ""), &old], &[&new], &[]);
+}
+
+#[test]
+fn a_changed_rule_is_replaced() {
+    let a = licence("a", "");
+    let old = rule("x", "s", "name = 'n'");
+    for (new, heading) in [
+        (
+            rule("x", "s", "name = 'm'"),
+            "~ rule m of licence a (key_1)",
+        ),
+        (rule("x", "t", ""), "~ rule of licence a (key_1)"),
+        (
+            rule("y", "t", "name = 'n'"),
+            "~ rule n of licence a (key_1)",
+        ),
+    ] {
+        assert_plan(&[&a, &old], &[&a, &new], &[heading]);
+    }
+}
+
+#[test]
+fn a_rule_keeps_its_tokens_when_another_rule_takes_its_name() {
+    let a = licence("a", "");
+    let new = rule("x", "t", "name = 'n'") + &rule("x", "s", "name = 'm'");
+    let expected = ["~ rule m of licence a (key_1)", "+ rule n of licence a"];
+    assert_plan(&[&a, &rule("x", "s", "name = 'n'")], &[&a, &new], &expected);
+}
+
+#[test]
+fn two_licences_swap_their_audiences() {
+    let [a, b] = ["a", "b"].map(|name| licence(name, ""));
+    let [x, y] = ["x", "y"].map(|audience| rule(audience, "s", "name = 'n'"));
+    let expected = [
+        "- rule n of licence a (key_1)",
+        "- rule n of licence b (key_2)",
+        "+ rule n of licence a",
+        "+ rule n of licence b",
+    ];
+    assert_plan(&[&a, &x, &b, &y], &[&a, &y, &b, &x], &expected);
+}
+
+#[test]
+fn a_revocation_is_last_and_spares_the_built_in_licence() {
+    let [built_in, a, b] = [BUILT_IN, "a", "b"].map(|name| licence(name, ""));
+    let x = rule("x", "s", "");
+    let expected = [
+        "+ licence b",
+        "- rule of licence built-in (key_1)",
+        "+ rule of licence b",
+        "- licence a (lic_2)",
+        "revoke lic_2 (a) permanently, with all API keys",
+    ];
+    assert_plan(&[&built_in, &x, &a], &[&b, &x], &expected);
+    let expected = ["- rule of licence a (key_1)", "delete every trust rule"];
+    assert_plan(&[&a, &x], &[&a], &expected);
+}
+
+#[test]
+fn a_revoked_licence_gives_up_its_name_and_its_rules() {
+    let text = licence("a", "") + &rule("x", "s", "");
+    let mut cluster = cluster(&text);
+    cluster[0].status = LicenceStatus::Revoked;
+    let expected = [
+        "+ licence a",
+        "- rule of licence a (key_1)",
+        "+ rule of licence a",
+    ];
+    assert_eq!(outcome(&cluster, &text), expected);
+}
+
+#[test]
+fn a_name_must_select_one_licence() {
+    let mut cluster = cluster(&[BUILT_IN, "a", "b"].map(|name| licence(name, "")).concat());
+    for licence in &mut cluster {
+        licence.name = "a".into();
+    }
+    let expected = "error: lic_2 and lic_3 are both named \"a\"";
+    assert_eq!(outcome(&cluster, &licence("a", "")), [expected]);
+    assert!(outcome(&cluster[..1], &licence(BUILT_IN, "")).is_empty());
+}
+
+#[test]
+fn only_an_unchanged_entry_may_have_expired() {
+    let past = "expires = 2029-01-01";
+    let [expired, active] = [past, ""].map(|more| licence("a", more));
+    let [x, y] = [rule("x", "s", past), rule("y", "s", "")];
+    let limited = format!("{expired}limit = 5\n");
+    assert_plan(&[&expired, &x], &[&limited, &x], &["~ licence a (lic_1)"]);
+    let renewal = ["~ licence a (lic_1)", "+ rule of licence a"];
+    assert_plan(&[&expired], &[&active, &y], &renewal);
+    let refusal = ["error: licence \"a\": a new or changed entry expired at 2029-01-01T00:00:00Z"];
+    assert_plan(&[&active], &[&expired], &refusal);
+    assert_plan(&[&active], &[&active, &x], &refusal);
+    assert_plan(&[&expired], &[&expired, &y], &refusal);
+}
+
+#[test]
+fn a_faulty_file_has_no_plan() {
+    let [a, b] = ["a", "b"].map(|name| licence(name, ""));
+    let with_rule = |more: &str| format!("{a}{}", rule("x", "s", more));
+    let cluster = cluster(&a);
+    for (text, fault) in [
+        ("# nothing".to_owned(), "no [[licences]]"),
+        (with_rule("prefx = 'p'"), "line 8: unknown field `prefx`"),
+        (with_rule("expires = 'soon'"), "line 8: expected a date"),
+        (with_rule("allow = ['write']"), "rule 1: allow"),
+        (with_rule("prefix = ''"), "rule 1: prefix"),
+        (with_rule("jwks = '{}'"), "jwks"),
+        (
+            with_rule("") + &rule("x", "repo:acme*", ""),
+            "inside a name",
+        ),
+        (
+            with_rule("") + &rule("x", "s", "prefix = 'p'"),
+            "same tokens",
+        ),
+        (
+            with_rule("name = 'n'") + &rule("y", "s", "name = 'n'"),
+            "same name",
+        ),
+        (
+            with_rule("") + &b + &rule("x", "t", ""),
+            "belong to the licence \"a\"",
+        ),
+        (a.repeat(2), "same name"),
+        (licence("b", "period = 'week'"), "month or none"),
+        (licence("a", "period = 'none'"), "cannot change"),
+        (licence("a", "identity = 'u'"), "cannot change"),
+        (licence(BUILT_IN, ""), "no active built-in licence"),
+    ] {
+        let outcome = outcome(&cluster, &text).concat();
+        assert!(
+            outcome.starts_with("error: ") && outcome.contains(fault),
+            "{text}{outcome}"
+        );
+    }
+}

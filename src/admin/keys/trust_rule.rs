@@ -1,0 +1,108 @@
+//! The flags of `evermind keys create` that describe a trust rule, and the messages about a rule.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use evermind_client::{Code, Error, NewTrustRule, TrustRule, TrustRuleRequest};
+use evermind_process::exit::Failure;
+use evermind_process::say;
+
+use super::Terms;
+use crate::cli::client_error::to_failure;
+
+/// The progress message while a rule is created.
+pub(super) const FETCHING: &str = "no response yet; the node may be waiting for the issuer";
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(next_help_heading = "Trust rule")]
+pub(super) struct Args {
+    /// Accept tokens whose claim `iss` is exactly this URL. The nodes fetch the signing keys from
+    /// its discovery document
+    #[arg(long, value_name = "URL", requires_all = ["audience", "subject"])]
+    issuer: Option<String>,
+    /// Value that the claim `aud` must contain. An issuer and audience belong to one licence
+    #[arg(long, value_name = "TEXT", requires = "issuer")]
+    audience: Option<String>,
+    /// Pattern for the whole claim `sub`. A `*` must follow an owner or a namespace and a `:` or
+    /// `/`, as in `repo:acme/*` or `system:serviceaccount:prod:*`
+    #[arg(long, value_name = "PATTERN", requires = "issuer")]
+    subject: Option<String>,
+    /// Pattern for another claim (repeatable). A name that starts with `/` is a JSON Pointer
+    #[arg(long, value_name = "NAME=PATTERN", requires = "issuer")]
+    claim: Vec<String>,
+    /// CA certificates (PEM) that verify the issuer's server [default: the nodes' trust store]
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    issuer_ca: Option<PathBuf>,
+    /// The issuer's public keys, as a JWK Set. The nodes then never contact the issuer
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    #[arg(conflicts_with = "issuer_ca")]
+    jwks: Option<PathBuf>,
+    /// Replace this trust rule atomically, for example `key_7`. No setting is inherited
+    #[arg(long, value_name = "KEY_ID", requires = "issuer")]
+    replace: Option<String>,
+}
+
+impl Args {
+    /// Returns `None` without `--issuer`.
+    pub(super) fn request(&self, terms: &Terms) -> Result<Option<TrustRuleRequest>, Failure> {
+        let (Some(issuer), Some(audience), Some(subject)) =
+            (&self.issuer, &self.audience, &self.subject)
+        else {
+            return Ok(None);
+        };
+        let mut claims = BTreeMap::new();
+        for claim in &self.claim {
+            let pair = claim.split_once('=');
+            let Some((name, pattern)) = pair.filter(|(name, _)| !claims.contains_key(*name)) else {
+                return Err(Failure::usage(format!("invalid --claim {claim}"))
+                    .hint("give each claim once, as in --claim ref=refs/heads/main"));
+            };
+            claims.insert(name.to_owned(), pattern.to_owned());
+        }
+        Ok(Some(TrustRuleRequest {
+            trust_rule: TrustRule {
+                issuer: issuer.clone(),
+                audience: audience.clone(),
+                subject: subject.clone(),
+                claims,
+                ca: self.issuer_ca.as_deref().map(read).transpose()?,
+                jwks: self.jwks.as_deref().map(read).transpose()?,
+            },
+            name: terms.name.clone(),
+            expires: terms.expires.clone(),
+            prefix: terms.prefix.clone(),
+            permissions: terms.permissions(),
+            replaces: self.replace.clone(),
+        }))
+    }
+}
+
+pub(super) fn read(file: &Path) -> Result<String, Failure> {
+    std::fs::read_to_string(file).map_err(|error| {
+        Failure::usage(format!("cannot read {}: {error}", file.display()))
+            .hint("the file must exist, contain text and be readable by this user")
+    })
+}
+
+pub(super) fn warn(created: &NewTrustRule) {
+    if let Some(warning) = &created.warning {
+        say!("warning: {}: {warning}", created.id);
+    }
+}
+
+pub(super) fn failure(error: Error) -> Failure {
+    let hint = match (&error, error.code()) {
+        (Error::MaybeCreated { .. }, _) => {
+            "run the command again: an equal rule is never created twice"
+        }
+        (_, Some(Code::NotFound | Code::MethodNotAllowed)) => {
+            "upgrade the nodes, then run `evermind cluster upgrade`"
+        }
+        (_, Some(Code::ClusterConflict)) => {
+            "`evermind licences show` lists the trust rules of a licence, and `evermind cluster` shows the cluster version"
+        }
+        _ => return to_failure(error),
+    };
+    to_failure(error).hint(hint)
+}
