@@ -743,6 +743,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/licences/{id}/trust-rules": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Create a trust rule
+         * @description Creates an API key without a secret. A request whose bearer token is a JSON Web Token that matches
+         *     the rule acts as this key. It is listed and deleted like any other key. An issuer that does not
+         *     respond causes only a warning. Requires cluster version 3.
+         */
+        post: operations["createTrustRule"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/licences/{id}/usage": {
         parameters: {
             query?: never;
@@ -2429,6 +2451,8 @@ export interface components {
             prefix: string | null;
             /** @description The permissions: any of `acquire`, `read`, `force` and `hold`. */
             permissions: string[];
+            /** @description The tokens that act as this key. Absent if the key has a secret. */
+            trustRule?: components["schemas"]["TrustRule"];
         };
         /** @description One page of licences. */
         LicencesPage: {
@@ -3342,6 +3366,85 @@ export interface components {
             p999?: number | null;
         };
         /**
+         * @description The tokens that act as an API key.
+         *
+         *     A pattern must match a whole value. A `*` stands for one or more characters. It must follow an
+         *     owner or a namespace and a `:` or `/`, as in `repo:acme/*`. At the end of a pattern it matches
+         *     the rest of the value. Elsewhere it must precede a `:` or `/`, and matches neither that
+         *     character nor a `:`.
+         */
+        TrustRule: {
+            /**
+             * @description The exact value of the claim `iss`, up to 512 bytes. Without `jwks` it must be an `https`
+             *     URL, or an `http` URL of a loopback address, that serves `OpenID` discovery.
+             */
+            issuer: string;
+            /**
+             * @description A value that the claim `aud` must contain, up to 512 bytes. All rules with the same issuer
+             *     and audience must belong to one licence.
+             */
+            audience: string;
+            /** @description A pattern for the claim `sub`, up to 512 bytes. */
+            subject: string;
+            /**
+             * @description Patterns for up to 8 other claims. A name that starts with `/` is a JSON Pointer (RFC 6901).
+             *     A number or a Boolean is compared as text. An array matches if one of its items does.
+             */
+            claims?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The CA certificates (PEM, up to 16 KiB) that verify the issuer's server, in place of the
+             *     node's trust store.
+             */
+            ca?: string | null;
+            /**
+             * @description The issuer's public keys, as the text of a JWK Set (RFC 7517) of up to 16 KiB. The nodes
+             *     then never contact the issuer. Excludes `ca`.
+             */
+            jwks?: string | null;
+        };
+        /**
+         * @description An operator's request to create an API key that has a trust rule in place of a secret.
+         * @example {
+         *       "trustRule": {
+         *         "audience": "evermind",
+         *         "issuer": "https://token.actions.githubusercontent.com",
+         *         "subject": "repo:acme/*"
+         *       }
+         *     }
+         */
+        TrustRuleRequest: {
+            /** @description The tokens that act as the API key. */
+            trustRule: components["schemas"]["TrustRule"];
+            /** @description A display name: 1 to 128 bytes of UTF-8 without control characters. */
+            name?: string | null;
+            /**
+             * @description The expiry: a future date (`2027-01-31`, meaning midnight UTC) or timestamp
+             *     (`2027-01-31T12:00:00Z`). By default the key does not expire.
+             */
+            expires?: string | null;
+            /** @description Restricts the API key to locks whose keys start with this prefix. */
+            prefix?: string | null;
+            /**
+             * @description The permissions: any of `acquire`, `read`, `force` and `hold`. The default is `acquire` and
+             *     `read`.
+             */
+            permissions?: string[] | null;
+            /**
+             * @description The id of a trust rule of this licence, which is replaced atomically. If only `ca` or `jwks`
+             *     differ, the key keeps its id and its waiting acquires. Otherwise it is deleted.
+             */
+            replaces?: string | null;
+        };
+        /** @description A newly created trust rule. */
+        TrustRuleResponse: {
+            /** @description The public id of its API key, for example `key_7`. */
+            id: string;
+            /** @description The reason why this node could not fetch the issuer's keys. Absent if it has them. */
+            warning?: string | null;
+        };
+        /**
          * @description A request to update a licence. Omitted fields are unchanged. At least one of `name`, `limit` and
          *     `expires` is required.
          * @example {
@@ -3849,6 +3952,21 @@ export interface components {
         };
         /** @description `licence_not_found`: The licence does not exist; `api_key_not_found`: The licence has no such API key; `not_found`: The path does not exist */
         LicenceNotFoundOrApiKeyNotFoundOrNotFoundLogged: {
+            headers: {
+                "Evermind-Ancestors": components["headers"]["Ancestors"];
+                "Evermind-Cluster": components["headers"]["Cluster"];
+                "Evermind-Log-Index": components["headers"]["LogIndex"];
+                "Evermind-Prefer": components["headers"]["Prefer"];
+                "Evermind-Region": components["headers"]["Region"];
+                "X-Request-Id": components["headers"]["RequestId"];
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+        /** @description `licence_not_found`: The licence does not exist (200 with `softFail`); `api_key_not_found`: The licence has no such API key (200 with `softFail`); `not_found`: The path does not exist */
+        LicenceNotFoundOrApiKeyNotFoundOrNotFoundSoftLogged: {
             headers: {
                 "Evermind-Ancestors": components["headers"]["Ancestors"];
                 "Evermind-Cluster": components["headers"]["Cluster"];
@@ -6640,6 +6758,58 @@ export interface operations {
             421: components["responses"]["WrongClusterLogged"];
             429: components["responses"]["RateLimitedLogged"];
             503: components["responses"]["NoLeaderOrNoClusterOrStoppingLogged"];
+            504: components["responses"]["OutcomeUnknownLogged"];
+        };
+    };
+    createTrustRule: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
+                "X-Request-Id"?: components["parameters"]["RequestId"];
+                /** @description The id of the cluster that the request is meant for, or the whole `Evermind-Cluster` header of a response. Any other cluster returns 421 `wrong_cluster`. See docs/reference/clients.md. */
+                "Evermind-Cluster"?: components["parameters"]["Cluster"];
+            };
+            path: {
+                /** @description The licence id, for example `lic_7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TrustRuleRequest"];
+            };
+        };
+        responses: {
+            200: components["responses"]["SoftFailureLogged"];
+            /** @description The new rule */
+            201: {
+                headers: {
+                    "Evermind-Ancestors": components["headers"]["Ancestors"];
+                    "Evermind-Cluster": components["headers"]["Cluster"];
+                    "Evermind-Log-Index": components["headers"]["LogIndex"];
+                    "Evermind-Prefer": components["headers"]["Prefer"];
+                    "Evermind-Region": components["headers"]["Region"];
+                    "X-Request-Id": components["headers"]["RequestId"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TrustRuleResponse"];
+                };
+            };
+            400: components["responses"]["InvalidRequestSoftLogged"];
+            401: components["responses"]["UnauthorizedLogged"];
+            403: components["responses"]["LicenceInactiveSoftLogged"];
+            404: components["responses"]["LicenceNotFoundOrApiKeyNotFoundOrNotFoundSoftLogged"];
+            408: components["responses"]["RequestTimeoutLogged"];
+            409: components["responses"]["ClusterConflictSoftLogged"];
+            413: components["responses"]["BodyTooLargeLogged"];
+            415: components["responses"]["UnsupportedMediaTypeLogged"];
+            421: components["responses"]["WrongClusterLogged"];
+            429: components["responses"]["RateLimitedOrLimitReachedLogged"];
+            500: components["responses"]["InternalSoftLogged"];
+            503: components["responses"]["NoLeaderOrNoClusterOrStoppingSoftLogged"];
             504: components["responses"]["OutcomeUnknownLogged"];
         };
     };
