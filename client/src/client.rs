@@ -22,7 +22,6 @@ use evermind_protocol::{
     AcquireRequest, BatchOp, ClusterIdentity, ExtendRequest, Extended, Grant, LockInfo, LocksPage,
     Released,
 };
-use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -356,6 +355,7 @@ impl Client {
         limit: Moment,
     ) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
+        self.nodes.transport.await_token(&call, None, limit).await?;
         self.seek_region();
         let is_creation = call.creates.is_some();
         if is_creation && self.fails_fast {
@@ -397,13 +397,6 @@ fn normalized(mut request: AcquireRequest) -> AcquireRequest {
         }
     }
     request
-}
-
-fn bearer(secret: &str) -> Option<HeaderValue> {
-    let text = (!secret.trim().is_empty()).then(|| format!("Bearer {secret}"))?;
-    let mut authorization = HeaderValue::from_str(&text).ok()?;
-    authorization.set_sensitive(true);
-    Some(authorization)
 }
 
 fn refused(reply: &Reply) -> Error {

@@ -29,6 +29,10 @@ pub enum Error {
     /// The admin token is empty or cannot be sent in an HTTP header.
     #[error("the admin token is empty or has characters that are not allowed in an HTTP header")]
     AdminToken,
+    /// The function of [`Client::from_token_provider`](crate::Client::from_token_provider) failed,
+    /// or returned no token within the call's time limit. Has the text of the function's error.
+    #[error("cannot get a token: {0}")]
+    TokenProvider(String),
     /// The CA certificates for `https://` endpoints are invalid.
     #[error("invalid CA certificate: {0}")]
     Authority(String),
@@ -140,13 +144,14 @@ impl Error {
         }
     }
 
-    /// Returns `true` if the same call may succeed later: the cluster is unavailable, or a limit
-    /// was reached. A held lock does not count as temporary.
+    /// Returns `true` if the same call may succeed later: the cluster or the token provider is
+    /// unavailable, or a limit was reached. A held lock does not count as temporary.
     pub fn is_temporary(&self) -> bool {
         match self {
-            Error::Unreachable { .. } | Error::Unavailable { .. } | Error::NoMajority { .. } => {
-                true
-            }
+            Error::Unreachable { .. }
+            | Error::Unavailable { .. }
+            | Error::NoMajority { .. }
+            | Error::TokenProvider(_) => true,
             Error::Refused(problem) => {
                 matches!(problem.status, 408 | 429 | 500..=599) || self.is_wrong_cluster()
             }

@@ -17,12 +17,12 @@ use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::error::Error;
-use crate::node::{Node, Progress, Ticket};
+use crate::node::{Node, Outcome, Progress, Ticket};
 use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
 use crate::time_limit;
-use crate::transport::{Call, LaneKind, Reply, TransportError};
+use crate::transport::{Call, LaneKind, REFRESH_PAUSE, Reply, TransportError};
 
 /// A call in progress. Dropping it cancels every request in flight.
 ///
@@ -49,6 +49,8 @@ pub(crate) struct HedgedCall<'a> {
     /// True if the acquire may have a position in the lock's queue.
     has_position: bool,
     had_mismatch: bool,
+    /// The time from which a 401 makes the call wait for a fresh token.
+    refresh_from: Moment,
     failures: Failures,
 }
 
@@ -84,6 +86,7 @@ impl<'a> HedgedCall<'a> {
             may_be_applied: false,
             has_position: false,
             had_mismatch: false,
+            refresh_from: began,
             failures: Failures::default(),
         }
     }
@@ -98,6 +101,7 @@ impl<'a> HedgedCall<'a> {
             tokio::select! {
                 biased;
                 (request, outcome) = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => {
+                    self.refresh_token(&outcome).await?;
                     if let Some(reply) = self.on_outcome(&request, outcome)? {
                         return Ok(reply);
                     }
@@ -106,6 +110,19 @@ impl<'a> HedgedCall<'a> {
                 () = route.slowed(), if is_unsent => self.leave_slow_node(),
             }
         }
+    }
+
+    /// Waits for a provider's next token after a 401. The call's other requests stay open.
+    async fn refresh_token(&mut self, outcome: &Outcome) -> Result<(), Error> {
+        if let Outcome::Sent(Ok(reply @ Reply { status: 401, .. })) = outcome
+            && reply.received >= self.refresh_from
+        {
+            let transport = &self.nodes.transport;
+            let refreshed = transport.await_token(&self.call, Some(reply), self.limit);
+            refreshed.await?;
+            self.refresh_from = Moment::now().plus(REFRESH_PAUSE);
+        }
+        Ok(())
     }
 
     /// Gives a write a new sequence number.

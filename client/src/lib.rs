@@ -27,6 +27,7 @@
 //! | elect a leader, and follow it | [`Client::campaign`], [`Client::observe_leader`] |
 //! | follow changes of locks | [`Client::watch`] |
 //! | see who held a lock | [`Client::history`] |
+//! | log in with a short-lived JWT | [`Client::from_key_file`], [`Client::from_token_provider`] |
 //! | manage a lease yourself | [`Client::acquire`], [`Client::extend`], [`Client::release`] |
 //!
 //! The client needs a tokio runtime, on which it renews locks: do not block that runtime. Dropping
@@ -81,6 +82,7 @@ mod endpoint;
 mod error;
 mod hedged_call;
 mod holder;
+mod jwt;
 mod node;
 mod node_pool;
 mod operations;
@@ -111,6 +113,7 @@ pub use error::{Error, Loss, Problem};
 pub use evermind_protocol::Session as SessionResponse;
 pub use evermind_protocol::*;
 pub use holder::new_uuid;
+pub use jwt::is_jwt;
 #[cfg(feature = "opentelemetry")]
 pub use otel::OpenTelemetry;
 pub use release_options::ReleaseOptions;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::HeaderValue;
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -15,12 +14,11 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::operations::{Counters, Operation, Pinned};
 use crate::prober::Prober;
-use crate::reloaded::Reloaded;
 use crate::route::Route;
 use crate::telemetry::Hook;
 use crate::timer::Timer;
 use crate::tls::{Trust, tls_config};
-use crate::transport::{Call, Transport};
+use crate::transport::{Authorization, Call, Transport};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,7 +70,7 @@ impl NodePool {
     /// Creates the pool. `endpoints` must not be empty.
     pub(crate) fn new(
         endpoints: Vec<Endpoint>,
-        authorization: Option<Reloaded<HeaderValue>>,
+        authorization: Option<Authorization>,
     ) -> Result<Self, Error> {
         // Start anywhere, so that clients with the same list are spread over the nodes.
         let random = getrandom::u64().map_err(|error| Error::Request(error.to_string()))?;

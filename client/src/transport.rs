@@ -1,6 +1,7 @@
 //! Opens a connection, sends one HTTP request on it, and reads the reply.
 
 mod accepted;
+mod authorization;
 mod call;
 mod connection;
 mod direct;
@@ -9,6 +10,7 @@ mod known_cluster;
 mod reply;
 pub(crate) mod reserved_names;
 pub(crate) mod secrets;
+mod token_provider;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,10 +34,12 @@ use crate::budget::Budget;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::endpoint::Endpoint;
+use crate::error::Error;
 use crate::reloaded::Reloaded;
 use crate::resolver::Resolver;
 use crate::time_limit;
 
+pub(crate) use authorization::{Authorization, REFRESH_PAUSE};
 pub(crate) use call::{Call, LaneKind};
 pub(crate) use connection::Connection;
 pub(crate) use direct::{Download, Probe};
@@ -52,7 +56,7 @@ static AGENT: HeaderValue =
 /// The credentials and the state that all requests of a client share.
 #[derive(Clone)]
 pub(crate) struct Transport {
-    authorization: Option<Arc<Reloaded<HeaderValue>>>,
+    authorization: Option<Arc<Authorization>>,
     pub(crate) tls: Arc<Reloaded<Arc<ClientConfig>>>,
     pub(crate) resolver: Resolver,
     pub(crate) cluster: Arc<KnownCluster>,
@@ -69,7 +73,7 @@ struct Head {
 }
 
 impl Transport {
-    pub(crate) fn new(authorization: Option<Reloaded<HeaderValue>>, tls: ClientConfig) -> Self {
+    pub(crate) fn new(authorization: Option<Authorization>, tls: ClientConfig) -> Self {
         Self {
             authorization: authorization.map(Arc::new),
             tls: Arc::new(Reloaded::fixed(Arc::new(tls))),
@@ -126,6 +130,23 @@ impl Transport {
         within(timeout, exchange).await
     }
 
+    /// Waits until `limit` for a provider's first token, or for its response to the 401 `rejection`.
+    pub(crate) async fn await_token(
+        &self,
+        call: &Call,
+        rejection: Option<&Reply>,
+        limit: Moment,
+    ) -> Result<(), Error> {
+        match self.authorization.as_deref() {
+            Some(Authorization::Provided(provider)) if call.authorization.is_none() => {
+                let rejected = rejection.and_then(|reply| reply.secrets.authorization.as_ref());
+                // On the heap, to keep the future of every call small.
+                Box::pin(provider.replace(rejected, limit)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns `true` if `reply` is a 401, and the API key has changed since its request.
     pub(crate) fn has_newer_key(&self, reply: &Reply) -> bool {
         reply.status == 401 && self.authorization() != reply.secrets.authorization
@@ -137,7 +158,7 @@ impl Transport {
     }
 
     fn authorization(&self) -> Option<HeaderValue> {
-        self.authorization.as_deref().map(Reloaded::get)
+        self.authorization.as_deref()?.get()
     }
 
     fn request(
@@ -193,7 +214,7 @@ impl Transport {
         let is_health_check = matches!(&*call.path, "/livez" | "/readyz");
         if response.status() == StatusCode::UNAUTHORIZED {
             if let Some(authorization) = &self.authorization {
-                authorization.reload();
+                authorization.reload(secrets.authorization.as_ref());
             }
         } else if !is_health_check {
             self.cluster.observe(response.headers());

@@ -1,5 +1,7 @@
 //! Creates the client with the options of the command `connect`.
 
+use std::fs;
+use std::future::ready;
 use std::time::Duration;
 
 use evermind_client::{AcquireOutcome, Client, Error, Telemetry, TelemetryEvent};
@@ -10,6 +12,9 @@ use crate::messages::{Command, ms, report};
 pub(crate) fn client(connect: &Command) -> Result<Client, Error> {
     let mut client = if connect.endpoints.is_empty() {
         Client::from_env()?
+    } else if let Some(file) = connect.token_file.clone() {
+        let provider = move || ready(fs::read_to_string(&file));
+        Client::from_token_provider(&connect.endpoints, provider)?
     } else {
         let client = Client::new(&connect.endpoints, &connect.api_key)?;
         // The fault matrix uses TLS.

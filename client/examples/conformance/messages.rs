@@ -34,6 +34,7 @@ pub(crate) struct Command {
     pub(crate) after: Option<String>,
     pub(crate) fail: bool,
     pub(crate) spawned: bool,
+    pub(crate) token_file: Option<String>,
     pub(crate) timeout: Option<u64>,
     pub(crate) reentry_check: Option<bool>,
     pub(crate) async_release: Option<bool>,

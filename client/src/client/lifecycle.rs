@@ -1,26 +1,22 @@
 //! Creates a client, and closes it.
 
+use std::fmt::Display;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use http::HeaderValue;
 use tokio::sync::watch;
 
-use super::{Client, Role, bearer};
+use super::{Client, Role};
 use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
-use crate::reloaded::Reloaded;
+use crate::transport::Authorization;
 use crate::transport::secrets::Secrets;
 
 /// The nodes that `evermind dev` starts.
 const DEV_URLS: &str = "http://127.0.0.1:7601,http://127.0.0.1:7602,http://127.0.0.1:7603";
-/// The form of an API key that the cluster has generated.
-const KEY_PREFIX: &str = "evk_";
-const KEY_BYTES: usize = 62;
 
 impl Client {
     /// Creates a client that authenticates with an API key. Each endpoint has the form
@@ -34,12 +30,12 @@ impl Client {
         endpoints: impl IntoIterator<Item = S>,
         api_key: &str,
     ) -> Result<Self, Error> {
-        let authorization = bearer(api_key).ok_or(Error::ApiKey)?;
-        Self::with(endpoints, Some(Reloaded::fixed(authorization)))
+        let authorization = Authorization::fixed(api_key).ok_or(Error::ApiKey)?;
+        Self::with(endpoints, Some(authorization))
     }
 
-    /// Creates a client whose API key is in a file, and reads the file again when it changes. A
-    /// file that is missing, empty or half-written later leaves the previous key in use.
+    /// Creates a client whose API key or JWT is in a file, and reads the file again when it changes.
+    /// A file that is missing, empty or half-written later leaves the previous key in use.
     ///
     /// # Errors
     ///
@@ -48,24 +44,45 @@ impl Client {
         endpoints: impl IntoIterator<Item = S>,
         path: impl AsRef<Path>,
     ) -> Result<Self, Error> {
-        let is_generated = AtomicBool::new(false);
-        let authorization = Reloaded::file(path.as_ref(), move |contents| {
-            let api_key = str::from_utf8(contents).map_err(|_| Error::ApiKey)?.trim();
-            let authorization = bearer(api_key).ok_or(Error::ApiKey)?;
-            // Only a generated key has a known length, which reveals a half-written file.
-            let has_prefix = api_key.starts_with(KEY_PREFIX) || KEY_PREFIX.starts_with(api_key);
-            if has_prefix && api_key.len() < KEY_BYTES && is_generated.load(Ordering::Relaxed) {
-                return Err(Error::ApiKey);
-            }
-            is_generated.store(has_prefix && api_key.len() == KEY_BYTES, Ordering::Relaxed);
-            Ok(authorization)
-        });
+        let authorization = Authorization::file(path.as_ref());
         // The key itself may have been given as the path.
         let authorization = authorization.map_err(|error| match error {
             Error::Environment(why) => Error::Environment(Secrets::default().redact(&why)),
             error => error,
         })?;
         Self::with(endpoints, Some(authorization))
+    }
+
+    /// Creates a client that gets its API key or JWT from `provider`. The client calls it before
+    /// the first request, after a 401, and in the background once half of a JWT's time has passed.
+    /// It makes one call at a time, at most one a second, and drops a call after 30 s.
+    ///
+    /// If `provider` fails, the previous token stays in use. A call that has no token, or whose
+    /// token was rejected, then fails with [`Error::TokenProvider`]. Renewals, watchers and
+    /// candidates try again.
+    ///
+    /// ```no_run
+    /// # use evermind_client::{Client, Error};
+    /// # async fn fetch_token(audience: &str) -> std::io::Result<String> { Ok(String::new()) }
+    /// let client = Client::from_token_provider(["https://n1:7600"], || fetch_token("evermind"))?;
+    /// # Ok::<(), Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NoEndpoint`] or [`Error::Endpoint`].
+    pub fn from_token_provider<S: AsRef<str>, F, E: Display>(
+        endpoints: impl IntoIterator<Item = S>,
+        provider: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Result<Self, Error>
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+    {
+        let fetch = move || {
+            let token = provider();
+            async move { token.await.map_err(|error| format!("{error:#}")) }
+        };
+        Self::with(endpoints, Some(Authorization::provided(fetch)))
     }
 
     /// Creates a client without an API key, for managing API keys with a licence key and for
@@ -84,13 +101,13 @@ impl Client {
         endpoints: impl IntoIterator<Item = S>,
         admin_token: &str,
     ) -> Result<Self, Error> {
-        let authorization = bearer(admin_token).ok_or(Error::AdminToken)?;
-        Self::with(endpoints, Some(Reloaded::fixed(authorization))).map(Self::patient)
+        let authorization = Authorization::fixed(admin_token).ok_or(Error::AdminToken)?;
+        Self::with(endpoints, Some(authorization)).map(Self::patient)
     }
 
     fn with<S: AsRef<str>>(
         endpoints: impl IntoIterator<Item = S>,
-        authorization: Option<Reloaded<HeaderValue>>,
+        authorization: Option<Authorization>,
     ) -> Result<Self, Error> {
         let endpoints: Vec<Endpoint> = endpoints
             .into_iter()

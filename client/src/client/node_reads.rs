@@ -6,6 +6,7 @@ use evermind_protocol::{Arrivals, ClusterInfo, LockStatistics, RetryCosts};
 
 use super::{Client, encode, parse};
 use crate::attempt::{Attempt, classify};
+use crate::clock::Moment;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::response::Response;
@@ -85,6 +86,8 @@ impl Client {
     ) -> Result<Reply, Error> {
         call.is_for_any_cluster = true;
         let timeout = self.nodes.response_timeout;
+        let limit = Moment::now().plus(timeout);
+        self.nodes.transport.await_token(&call, None, limit).await?;
         let outcome = self.nodes.transport.send_direct(endpoint, &call, timeout);
         match classify(outcome.await, endpoint) {
             Attempt::Answered(reply) => Ok(Reply {

@@ -15,6 +15,7 @@ mod region;
 mod retries;
 mod settings;
 mod silence;
+mod tokens;
 
 use std::sync::{Arc, Mutex};
 

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use http::HeaderValue;
 use serde_json::Value;
 
+use crate::jwt::JWT_PREFIX;
+
 /// The prefixes of API keys, licence keys and session ids.
 const PREFIXES: [&str; 3] = ["evk_", "evl_", "evs_"];
 /// No valid secret is shorter. Replacing a shorter text would garble error codes.
@@ -31,9 +33,9 @@ impl Secrets {
                 text = text.replace(&in_json, REDACTED).replace(secret, REDACTED);
             }
         }
-        PREFIXES
-            .iter()
-            .fold(text, |text, prefix| redact_prefixed(&text, prefix))
+        PREFIXES.iter().fold(redact_jwts(text), |text, prefix| {
+            redact_prefixed(&text, prefix)
+        })
     }
 
     /// Redacts the body of an error response. A success is the caller's data, and stays unchanged.
@@ -56,8 +58,30 @@ impl Secrets {
     }
 }
 
+/// Returns the `Authorization` header, or `None` if `secret` is empty or cannot be sent.
+pub(crate) fn bearer(secret: &str) -> Option<HeaderValue> {
+    let text = (!secret.trim().is_empty()).then(|| format!("Bearer {secret}"))?;
+    let mut authorization = HeaderValue::from_str(&text).ok()?;
+    authorization.set_sensitive(true);
+    Some(authorization)
+}
+
 fn parse(json: &[u8]) -> Option<Value> {
     serde_json::from_slice(json).ok()
+}
+
+fn redact_jwts(mut text: String) -> String {
+    let is_outside = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.');
+    let mut from = 0;
+    while let Some(start) = text[from..].find(JWT_PREFIX).map(|offset| from + offset) {
+        let word = text[start..].split(is_outside).next().unwrap_or_default();
+        from = start + word.len();
+        if word.len() >= SECRET_BYTES_MIN && word.matches('.').count() >= 2 {
+            text.replace_range(start..from, REDACTED);
+            from = start + REDACTED.len();
+        }
+    }
+    text
 }
 
 fn redact_prefixed(text: &str, prefix: &str) -> String {

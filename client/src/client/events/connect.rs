@@ -14,7 +14,7 @@ use crate::clock::Moment;
 use crate::error::Error;
 use crate::node::Node;
 use crate::node_pool::NodePool;
-use crate::transport::{Call, Download};
+use crate::transport::{Call, Download, REFRESH_PAUSE, Reply};
 
 /// The longest `Retry-After` that is obeyed, so that a proxy's header cannot suspend a watcher.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
@@ -25,6 +25,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 /// endpoint it is sent there again, because a proxy may pass it to another node.
 pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Download>, Error> {
     nodes.check_timeout()?;
+    await_token(nodes, call, None).await;
+    let mut refresh_from = Moment::now();
     let mut requests = JoinSet::new();
     let mut backoff = Backoff::default();
     let mut next_at = Instant::now();
@@ -61,6 +63,12 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
             }
         };
         let (outcome, node, sent) = finished.map_err(|error| Error::Request(error.to_string()))?;
+        if let Ok(Err(reply @ Reply { status: 401, .. })) = &outcome
+            && reply.received >= refresh_from
+        {
+            await_token(nodes, call, Some(reply)).await;
+            refresh_from = Moment::now().plus(REFRESH_PAUSE);
+        }
         let reply = match outcome {
             Ok(Ok(download)) => {
                 nodes.prefer(&node, sent);
@@ -96,6 +104,14 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
             let jitter = backoff.next_delay();
             next_at = Instant::now() + retry_after.min(RETRY_AFTER_MAX) + jitter;
         }
+    }
+}
+
+/// Outlasts an outage of the token provider, which is called at most once a second.
+async fn await_token(nodes: &NodePool, call: &Call, rejection: Option<&Reply>) {
+    let never = Moment::now().plus(Duration::MAX);
+    while let Err(error) = nodes.transport.await_token(call, rejection, never).await {
+        nodes.set_last_error(Some(&error));
     }
 }
 
