@@ -1,8 +1,8 @@
 //! Deserializes admin request bodies and query strings with serde.
 //!
 //! `serde_json` reports errors with Rust type names, and quotes the offending value, which may be a
-//! secret. This deserializer names the field and the expected type instead. It never recurses: both
-//! inputs are flat objects.
+//! secret. This deserializer names the field and the expected type instead. It recurses only as deep
+//! as the request's type.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -264,6 +264,30 @@ impl<'de> Deserializer<'de> for Value<'de> {
         array.map_err(|_| must_be("an array of strings"))
     }
 
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let entries = serde_json::Deserializer::from_str(self.text).deserialize_map(Entries);
+        let object = Object {
+            entries: entries.map_err(|_| must_be("an object"))?.into_iter(),
+            source: Source::Body,
+            current: Default::default(),
+        };
+        visitor.visit_map(object).map_err(|error| match error {
+            Error::Unknown { allowed, .. } => {
+                Error::Invalid(format!("may have the fields {allowed} and nothing else"))
+            }
+            invalid @ Error::Invalid(_) => invalid,
+        })
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_map(visitor)
+    }
+
     /// Supports fields of the type `&RawValue`.
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
@@ -282,7 +306,7 @@ impl<'de> Deserializer<'de> for Value<'de> {
 
     forward_to_deserialize_any! {
         i8 i16 i32 i64 u8 u16 f32 f64 char str string bytes byte_buf unit unit_struct tuple
-        tuple_struct map struct enum identifier
+        tuple_struct enum identifier
     }
 }
 
