@@ -122,6 +122,11 @@ impl Pinned {
         self.requests.fetch_add(1, Ordering::SeqCst);
     }
 
+    /// Takes back [`Pinned::mark_sent`] for a request whose credentials a node has rejected.
+    pub(crate) fn mark_rejected(&self) {
+        self.requests.fetch_sub(1, Ordering::SeqCst);
+    }
+
     /// Returns the number of acquire requests of this series that may have reached a node.
     pub(crate) fn requests(&self) -> usize {
         self.requests.load(Ordering::SeqCst)

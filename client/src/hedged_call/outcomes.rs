@@ -62,7 +62,14 @@ impl HedgedCall<'_> {
             }
             return Ok(Some(reply));
         }
+        let problem = Problem::parse(reply.status, None, &reply.body);
         if self.call.authorization.is_none() && transport.has_newer_key(&reply) {
+            // If the repetition is rejected too, the acquire needs no clean-up.
+            if let Some(pinned) = &request.ticket.pinned
+                && problem.is_from_node()
+            {
+                pinned.mark_rejected();
+            }
             self.discount(request);
             self.send(Arc::clone(&request.node), Reason::Repeat);
             return Ok(None);
@@ -76,7 +83,6 @@ impl HedgedCall<'_> {
             self.send(Arc::clone(&request.node), Reason::Repeat);
             return Ok(None);
         }
-        let problem = Problem::parse(reply.status, None, &reply.body);
         // Other errors are returned before the cluster registers the client id.
         if matches!(reply.status, 404 | 409 | 423) && problem.is_from_node() {
             request.answered();

@@ -144,6 +144,8 @@ async fn a_call_ends_if_its_fresh_token_is_rejected_too() {
         .unwrap();
     assert_eq!(campaign.err().unwrap().code(), Some(&Code::Unauthorized));
     assert_eq!(watch.unwrap_err().code(), Some(&Code::Unauthorized));
+    client.close().await;
+    assert!(!node.seen().iter().any(|seen| seen.line.contains("release")));
 }
 
 #[tokio::test]
