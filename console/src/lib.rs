@@ -77,6 +77,8 @@ pub static CONSOLE: Site = Site {
         embed!("app/views/licences/list.js", SCRIPT),
         embed!("app/views/licences/parts.js", SCRIPT),
         embed!("app/views/licences/team.js", SCRIPT),
+        embed!("app/views/licences/terms.js", SCRIPT),
+        embed!("app/views/licences/trust-rule.js", SCRIPT),
         embed!("app/views/lock/actions.js", SCRIPT),
         embed!("app/views/lock/index.js", SCRIPT),
         embed!("app/views/lock/lanes.js", SCRIPT),

@@ -6,20 +6,11 @@ import { Field, FormDialog, toast } from '../../ui/dialog.js';
 import { plural } from '../../ui/format.js';
 import { html, useRef, useState } from '../../ui/html.js';
 import { Alert } from '../../ui/parts.js';
+import { Expires, Terms, terms, text } from './terms.js';
 
 /** @typedef {{ onChanged: () => void, onClose: () => void }} Callbacks */
 /** @typedef {Callbacks & { licence: Schemas['Licence'] }} Props */
 
-const PERMISSIONS = [
-  ['acquire', 'Acquire, extend and release locks'],
-  ['read', 'Read locks, events and sessions'],
-  ['force', 'Force releases, evict waiters and close sessions'],
-  ['hold', 'Place and end holds, and take leases above 24 h'],
-];
-const DEFAULT_PERMISSIONS = ['acquire', 'read'];
-
-/** Returns the text of a field, or undefined if it is empty. */
-const text = (/** @type {FormData} */ form, /** @type {string} */ name) => String(form.get(name) ?? '') || undefined;
 const quota = (/** @type {FormData} */ form) => (text(form, 'limit') ? Number(text(form, 'limit')) : null);
 
 /** @param {{ value?: string }} props */
@@ -32,11 +23,6 @@ const Quota = ({ value }) => html`
   <//>
 `;
 
-/** @param {{ value?: string }} props */
-const Expires = ({ value }) => html`
-  <${Field} label="Expires" hint="At the start of this day, in UTC. Empty: never."><input name="expires" type="date" defaultValue=${value} /><//>
-`;
-
 export const LicenceKey = () => html`
   <${Field} label="Licence key" hint="It was shown when the licence was created.">
     <input name="licenceKey" type="password" required autocomplete="off" placeholder="evl_…" />
@@ -44,11 +30,11 @@ export const LicenceKey = () => html`
 `;
 
 /**
- * The state of a dialog that creates a secret. `created` is set once the form has closed, even if
- * the user closed it while the request was running: the response has the only copy of the secret.
+ * The state of a dialog that creates a key. `created` is set once the form has closed, even if
+ * the user closed it while the request was running: the response has the only copy of a secret.
  * @param {string} path @param {Callbacks} callbacks
  */
-function useCreation(path, { onChanged, onClose }) {
+export function useCreation(path, { onChanged, onClose }) {
   const [created, setCreated] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
   const response = useRef(Promise.resolve(undefined));
   return {
@@ -95,10 +81,7 @@ function Secret({ title, label, secret, onClose, children }) {
 export function CreateKey({ licence, licenceKey, onChanged, onClose }) {
   const { created, create, finish } = useCreation(licence ? `/admin/licences/${licence.id}/keys` : '/api-key', { onChanged, onClose });
   const submit = async (/** @type {FormData} */ form) => {
-    const permissions = form.getAll('permissions');
-    if (permissions.length === 0) throw new Error('Select at least one permission.');
-    const [name, prefix, expires] = ['name', 'prefix', 'expires'].map((field) => text(form, field));
-    await create({ licenceKey: licenceKey ?? text(form, 'licenceKey')?.trim(), name, prefix, expires, permissions });
+    await create({ licenceKey: licenceKey ?? text(form, 'licenceKey')?.trim(), ...terms(form) });
   };
   if (created) {
     return html`<${Secret} title=${`Created API key ${created.id}`} label="New API key" secret=${created.apiKey} onClose=${onClose}>
@@ -108,17 +91,7 @@ export function CreateKey({ licence, licenceKey, onChanged, onClose }) {
   return html`
     <${FormDialog} title="Create API key" submit="Create API key" onSubmit=${submit} onClose=${finish}>
       ${!licence && !licenceKey && html`<${LicenceKey} />`}
-      <${Field} label="Name" hint="Optional. For example, the service that uses the key."><input name="name" maxlength="128" autocomplete="off" /><//>
-      <div class="fields">
-        <${Field} label="Prefix" hint="Only locks that start with it. Empty: all locks."><input name="prefix" maxlength="512" autocomplete="off" /><//>
-        <${Expires} />
-      </div>
-      <fieldset class="choices">
-        <legend>Permissions</legend>
-        ${PERMISSIONS.map(
-          ([value, label]) => html`<label><input type="checkbox" name="permissions" value=${value} defaultChecked=${DEFAULT_PERMISSIONS.includes(value)} /> ${label}</label>`,
-        )}
-      </fieldset>
+      <${Terms} />
     <//>
   `;
 }

@@ -9,6 +9,7 @@ import { Alert, Card, Facts, Failed, Loading, Page, Stat } from '../../ui/parts.
 import { DeleteKey } from './delete-key.js';
 import { CreateKey, EditLicence, RevokeLicence } from './dialogs.js';
 import { Expiry, Keys, Status, day } from './parts.js';
+import { CreateTrustRule } from './trust-rule.js';
 
 /** @param {{ usage: Schemas['Usage'] }} props */
 function Totals({ usage: { used, limit, forecast, periodEnd } }) {
@@ -61,7 +62,10 @@ export function Licence({ id }) {
     <button onClick=${() => setDialog({ View: EditLicence })}>Edit</button>
     <button class="danger" onClick=${() => setDialog({ View: RevokeLicence })}>Revoke</button>
   `;
-  const create = html`<button class="small" onClick=${() => setDialog({ View: CreateKey })}>Create API key</button>`;
+  const create = html`
+    <button class="small" onClick=${() => setDialog({ View: CreateTrustRule })}>Create trust rule</button>
+    <button class="small" onClick=${() => setDialog({ View: CreateKey })}>Create API key</button>
+  `;
   const facts = [
     ['Identity', html`<a class="mono" href=${href('locks', { identity: licence.identity })}>${licence.identity}</a>`],
     ['Created', licence.created && day(licence.created)],

@@ -40,11 +40,26 @@ function lastUse(/** @type {string} */ at) {
   return age < 86_400_000 ? `${duration(age - (age % 60_000))} ago` : day(at);
 }
 
+/** @param {{ rule: NonNullable<ApiKey['trustRule']> }} props */
+function Rule({ rule: { issuer, audience, subject, claims, ca, jwks } }) {
+  const source = jwks ? 'inline' : ca ? 'discovery, own CA' : 'discovery';
+  const pairs = [['issuer', issuer], ['audience', audience], ['subject', subject], ...Object.entries(claims ?? {}), ['signing keys', source]];
+  return html`<ul class="pairs rule" aria-label="Trust rule">
+    ${pairs.map(([name, value]) => html`<li><bdi class="muted">${name}</bdi> <bdi>${value}</bdi></li>`)}
+  </ul>`;
+}
+
 /** @param {{ keys: ApiKey[] | undefined, onDelete?: (key: ApiKey) => void }} props */
 export function Keys({ keys, onDelete }) {
   /** @type {Column<ApiKey>[]} */
   const columns = [
-    { name: 'API key', cell: ({ id, name }) => (name ? html`<bdi>${name}</bdi> <span class="mono muted">${id}</span>` : html`<span class="mono">${id}</span>`) },
+    {
+      name: 'API key',
+      cell: ({ id, name, trustRule }) => html`
+        ${name ? html`<bdi>${name}</bdi> <span class="mono muted">${id}</span>` : html`<span class="mono">${id}</span>`}
+        ${trustRule && html`<${Rule} rule=${trustRule} />`}
+      `,
+    },
     { name: 'Prefix', cell: ({ prefix }) => (prefix ? html`<bdi class="mono">${prefix}</bdi>` : html`<span class="muted">All locks</span>`) },
     { name: 'Permissions', cell: ({ permissions }) => permissions.join(', ') },
     { name: 'Last used', width: 'm', cell: ({ lastUsed }) => (lastUsed ? lastUse(lastUsed) : html`<span class="muted">Never</span>`) },

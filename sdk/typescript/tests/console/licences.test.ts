@@ -1,4 +1,4 @@
-import { randomUUID } from 'node:crypto';
+import { generateKeyPairSync, randomUUID } from 'node:crypto';
 
 import { describe, expect, test } from 'vitest';
 
@@ -59,6 +59,54 @@ describe("the console's licences", () => {
     await button(dialog, 'Delete API key').click();
     await dialog.getByRole('link', { name }).click();
     await rows(page, 'Holders', '2 d 23 h').waitFor();
+  });
+
+  test('let an operator create trust rules, and list them with the API keys', async () => {
+    const { licenceId } = await Tenant.create();
+    const page = await open(shared().adminToken, `licences?id=${licenceId}`);
+    const dialog = page.getByRole('dialog');
+    const issuer = 'http://127.0.0.1:1';
+    const audience = randomUUID();
+    const start = async (subject: string) => {
+      await button(page, 'Create trust rule').click();
+      await dialog.getByLabel('Issuer').fill(issuer);
+      await dialog.getByLabel('Audience').fill(audience);
+      await dialog.getByLabel('Subject').fill(subject);
+    };
+    const submit = () => button(dialog, 'Create trust rule').click();
+    await start('repo:acme*');
+    await submit();
+    await dialog.getByRole('alert').filter({ hasText: 'inside a name' }).waitFor();
+    await dialog.getByLabel('Subject').fill('repo:acme/*');
+    await dialog.getByLabel('Other claims').fill('ref main');
+    await submit();
+    await dialog.getByRole('alert').filter({ hasText: 'NAME=PATTERN' }).waitFor();
+    await dialog.getByLabel('Other claims').fill('ref = a=b\n');
+    await dialog.getByLabel('Prefix').fill('deploy/');
+    await submit();
+    await dialog.getByText('could not be fetched').first().waitFor();
+    await button(dialog, 'Close').click();
+    await rows(page, 'API keys', /subject repo:acme\/\*.*ref a=b.*discovery/).waitFor();
+
+    const jwks = JSON.stringify({
+      keys: [generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' })],
+    });
+    await start('worker');
+    await dialog.getByLabel('Signing keys').selectOption('Inline');
+    await dialog.getByLabel('JWK Set').fill(jwks);
+    await submit();
+    await button(dialog, 'Close').click();
+    await rows(page, 'API keys', /subject worker.*inline/).waitFor();
+    expect(await admin('GET', `/admin/licences/${licenceId}`)).toMatchObject({
+      keys: [
+        {},
+        {
+          prefix: 'deploy/',
+          trustRule: { issuer, audience, subject: 'repo:acme/*', claims: { ref: 'a=b' } },
+        },
+        { prefix: null, trustRule: { subject: 'worker', jwks } },
+      ],
+    });
   });
 
   test('let a team create an API key, and show the use of its locks', async () => {

@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest';
 import { shared } from '../harness/shared.ts';
 import { button, logIn, rows, secretField, show, startRelease, useChromium } from './support/browser.ts';
 import { IS_FULL_SIZE } from './support/size.ts';
-import { Tenant } from './support/tenant.ts';
+import { Tenant, admin } from './support/tenant.ts';
 
 /** The directory for screenshots of the console. If unset, none are taken. */
 const PICTURES = process.env['EVERMIND_PICTURES'];
@@ -57,6 +57,9 @@ describe('every view of the console', () => {
     await tenant.hold(HOSTILE, HOSTILE, { [HOSTILE]: HOSTILE });
     await tenant.queue(HOSTILE, 'cat');
     await tenant.queue(HOSTILE, 'dan');
+    await admin('POST', `/admin/licences/${tenant.licenceId}/trust-rules`, {
+      trustRule: { issuer: 'http://127.0.0.1:1', audience: tenant.identity, subject: HOSTILE },
+    });
     const page = await blank();
     await page.goto(`${url()}/console/#/?identity=${tenant.identity}`);
     await secretField(page).waitFor();
@@ -83,6 +86,9 @@ describe('every view of the console', () => {
     await visit('events', 'events', 'Events');
     await visit('licences', `licences?q=${tenant.identity}`, 'Licences');
     await visit('licence', `licences?id=${tenant.licenceId}`, HOSTILE);
+    await button(page, 'Create trust rule').click();
+    await inspect(page, 'trust-rule');
+    await button(page, 'Cancel').click();
     await visit('audit', `audit?q=${tenant.identity}`, 'Audit log');
 
     await button(page, 'Log out').click();
