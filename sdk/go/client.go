@@ -69,7 +69,7 @@ func newClient(config Config, apiKey *reload.Value[string]) (*Client, error) {
 	}
 	c := &Client{
 		prefix:    config.Prefix,
-		owner:     cmp.Or(config.Owner, defaultOwner()),
+		owner:     config.owner(apiKey.Get()),
 		timeout:   cmp.Or(config.Timeout, defaultTimeout),
 		telemetry: &telemetry{hook: config.Hook, trace: config.TraceParent, logger: config.Logger},
 		locks:     map[*hold]struct{}{},

@@ -62,7 +62,7 @@ type Config struct {
 	// Prefix is added to every key, and removed from the keys in results.
 	Prefix string
 	// Owner is the label that other clients see on locks and sessions: up to 128 bytes. The default
-	// is user@host:pid.
+	// is user@host:pid or, with a JWT or a TokenProvider, the token's subject.
 	Owner string
 	// Logger gets losses and failed releases at level Warn, and retries at level Info. By default the
 	// warnings go to [slog.Default], and retries are not logged.
@@ -199,6 +199,14 @@ func parseCAs(content []byte) (*x509.CertPool, error) {
 
 func isVisibleASCII(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r < '!' || r > '~' })
+}
+
+// owner returns the label of locks, or "" to let the server use the subject of a token.
+func (c Config) owner(apiKey string) string {
+	if c.Owner != "" || c.TokenProvider != nil || transport.IsJWT(apiKey) {
+		return c.Owner
+	}
+	return defaultOwner()
 }
 
 // defaultOwner returns user@host:pid, or "" if the server might refuse that.

@@ -1,5 +1,6 @@
 """The settings of a client, from its arguments and the environment."""
 
+import math
 import os
 import re
 import socket
@@ -105,12 +106,14 @@ class ClientConfig(Config):
     def api_key(self, refresh: bool = False) -> str:
         return self._api_key if isinstance(self._api_key, str) else self._api_key.get(refresh)
 
-
-def default_owner() -> str | None:
-    """Return `user@host:pid`, or `None` if the server would reject it."""
-    user = _variable("USER") or _variable("USERNAME")
-    owner = f"{user + '@' if user else ''}{socket.gethostname()}:{os.getpid()}"
-    return owner if len(owner) <= _OWNER_MAX and owner.isascii() and owner.isprintable() else None
+    def default_owner(self) -> str | None:
+        """Return `user@host:pid`, or `None` for a token's subject or if it would be rejected."""
+        if self.provider or math.isfinite(_jwt.lifetime(self.api_key())):
+            return None
+        user = _variable("USER") or _variable("USERNAME")
+        owner = f"{user + '@' if user else ''}{socket.gethostname()}:{os.getpid()}"
+        is_valid = len(owner) <= _OWNER_MAX and owner.isascii() and owner.isprintable()
+        return owner if is_valid else None
 
 
 def label(name: str, value: str, bytes_max: int = _OWNER_MAX, prefix: str = "") -> str:

@@ -46,7 +46,8 @@ class Client:
         ca_file: A PEM file with the CA for `https`. Default: `EVERMIND_CA_FILE`, or else the
             system's CAs. It is read again when it changes.
         prefix: Added to every key of a call, and removed from every key of a result.
-        owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid`.
+        owner: The label that other clients see, 1 to 128 bytes. Default: `user@host:pid` or,
+            with a JWT or a function as `api_key`, the token's subject.
         timeout: The time after its wait at which a call raises `Unavailable` or `OutcomeUnknown`:
             1 ms to 24 h.
         api_key_file: A file with the API key or JWT, which is read again when it changes. Default:

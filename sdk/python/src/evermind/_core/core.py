@@ -6,7 +6,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
-from evermind._config import ClientConfig, default_owner
+from evermind._config import ClientConfig
 from evermind._core.accepted import Accepted
 from evermind._core.slots import WaitSlots
 from evermind._errors import ClientClosed, EvermindError, closed
@@ -45,7 +45,7 @@ class Core:
         self.transport = Transport(runtime, config)
         self.reporter = Reporter(runtime, config.telemetry)
         self.prefix = config.prefix
-        self.owner = config.owner or default_owner()
+        self.owner = config.owner or config.default_owner()
         self.slots = WaitSlots()
         self.kept: set[Kept] = set()
         self.blocks: set[Kept] = set()

@@ -4,6 +4,7 @@ import type { Grant, GrantOwner, HeldLock } from '../grant.js';
 import type { Call } from '../http/call.js';
 import type { Reply } from '../http/exchange.js';
 import { Transport } from '../http/transport.js';
+import { expiryOf } from '../jwt.js';
 import { WaitGroup } from '../wait-group.js';
 import { apiKeyOf } from './api-key.js';
 import { ClockWatch } from './clock-watch.js';
@@ -59,8 +60,9 @@ export class Core implements GrantOwner {
     this.prefix = options.prefix ?? '';
     this.asyncRelease = options.asyncRelease ?? !isWorkerd();
     if (typeof this.asyncRelease !== 'boolean') throw new TypeError('asyncRelease must be true or false');
+    const apiKey = apiKeyOf(options);
     this.transport = new Transport(options, {
-      apiKey: apiKeyOf(options),
+      apiKey,
       prefix: this.prefix,
       region: options.region,
       traceparent: options.traceparent,
@@ -71,7 +73,9 @@ export class Core implements GrantOwner {
     this.releases = new Releases(this.transport, (signal) => {
       for (const session of this.sessions.values()) if (session.signal === signal) session.stop();
     });
-    this.owner = options.owner === undefined ? defaultOwner() : (options.owner ?? undefined);
+    // The server then uses the subject of the token.
+    const hasToken = typeof options.apiKey === 'function' || expiryOf(apiKey.get()) < Infinity;
+    this.owner = options.owner === undefined && !hasToken ? defaultOwner() : (options.owner ?? undefined);
     this.onEvent = options.onEvent && isolated(options.onEvent);
     this.#onTrouble = options.onTrouble && isolated(options.onTrouble);
   }

@@ -31,6 +31,7 @@ export interface EvermindOptions extends ConnectionOptions {
   /**
    * The label that other clients see on locks and sessions without their own `owner`: 1 to 128
    * bytes, or null for none. Default: `user@host:pid` in Node and Bun, none in other runtimes.
+   * With a JWT or a function as `apiKey`, the default is the token's subject.
    */
   readonly owner?: string | null | undefined;
   /**

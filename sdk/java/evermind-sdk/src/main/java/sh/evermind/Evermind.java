@@ -269,7 +269,10 @@ public final class Evermind extends Locker implements LockClient {
       return this;
     }
 
-    /** Sets the label that other clients see: 1 to 128 bytes. The default is user@host:pid. */
+    /**
+     * Sets the label that other clients see: 1 to 128 bytes. The default is user@host:pid or, with
+     * a JWT or a token provider, the token's subject.
+     */
     public Builder owner(String owner) {
       settings.owner = Arguments.text("owner", owner, 128);
       return this;

@@ -115,9 +115,9 @@ final class Settings {
         .orElseThrow(() -> new IllegalArgumentException(missing));
   }
 
-  /** Returns the owner, or null if the default is unknown or the server would reject it. */
+  /** Returns the owner. It is null for the subject of a token, or if there is no valid default. */
   String resolveOwner() {
-    if (owner != null) {
+    if (owner != null || tokenProvider != null || Secrets.isJwt(resolveApiKey().get())) {
       return owner;
     }
     try {

@@ -51,7 +51,7 @@ public final class Reloadable<T> {
     }
   }
 
-  T get() {
+  public T get() {
     return checkAt.isPast() ? reload() : value;
   }
 
