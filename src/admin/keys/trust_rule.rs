@@ -99,6 +99,9 @@ pub(super) fn failure(error: Error) -> Failure {
         (_, Some(Code::NotFound | Code::MethodNotAllowed)) => {
             "upgrade the nodes, then run `evermind cluster upgrade`"
         }
+        (_, Some(Code::ApiKeyNotFound)) => {
+            "`evermind licences show` lists the trust rules of a licence; --licence selects another"
+        }
         (_, Some(Code::ClusterConflict)) => {
             "`evermind licences show` lists the trust rules of a licence, and `evermind cluster` shows the cluster version"
         }
