@@ -36,7 +36,12 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     {
         operator
     } else {
-        args.connection.client()?
+        let client = args.connection.client()?;
+        if args.connection.has_jwt() {
+            return Err(Failure::usage("the console does not accept a JWT")
+                .hint("log in with an API key or the admin token"));
+        }
+        client
     };
     // The same node each time, because a browser keeps its settings for each origin.
     let client = client.in_order().fail_fast();

@@ -157,7 +157,7 @@ struct AcquireArgs {
     /// Holder id: 1 to 128 visible ASCII characters [default: random]
     #[arg(long)]
     uuid: Option<String>,
-    /// Owner label shown to other clients; defaults to user@host:pid
+    /// Owner label shown to other clients; defaults to user@host:pid, or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
     /// Metadata shown to other clients: a JSON object of up to 1024 bytes
@@ -175,8 +175,8 @@ fn parse_object(text: &str) -> Result<Object, String> {
 }
 
 impl AcquireArgs {
-    /// Builds the acquire request. `user` is the process id to put in the default owner label.
-    fn request(&self, user: u32) -> AcquireRequest {
+    /// Builds the acquire request, without a default owner.
+    fn request(&self) -> AcquireRequest {
         if self.any_of
             && let [key] = self.keys.as_slice()
             && (key.contains(',') || key.contains(".."))
@@ -200,7 +200,7 @@ impl AcquireArgs {
             lease_ms: Some(duration::as_ms(self.lease)),
             uuid: self.uuid.clone(),
             fifo: self.fifo,
-            owner: self.owner.clone().or_else(|| owner::of(user)),
+            owner: self.owner.clone(),
             metadata: self.metadata.clone(),
             mode: self.share.shared.then_some(Mode::Shared),
             limit: self.share.limit,
@@ -252,13 +252,18 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     let (json, text) = match command {
-        Command::Acquire { lock, session, .. } => {
-            let mut request = lock.request(parent_id());
+        Command::Acquire {
+            lock,
+            session,
+            common,
+        } => {
+            let mut request = lock.request();
             if session.is_some() {
+                // Without --owner, the lock inherits the session's owner.
                 request.lease_ms = None;
                 request.session.clone_from(session);
-                // Without --owner, the lock inherits the session's owner.
-                request.owner.clone_from(&lock.owner);
+            } else if request.owner.is_none() {
+                request.owner = owner::unless_jwt(&common.connection, parent_id());
             }
             let response = acquire(client, &request).await?;
             let grant = response.value;
@@ -354,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_wait_has_the_fewest_retries_unless_they_are_given() {
-        let wait = |line: &str| Cli::parse_from(line.split(' ')).lock.request(1).wait();
+        let wait = |line: &str| Cli::parse_from(line.split(' ')).lock.request().wait();
         for (line, expected) in [
             ("acquire k", (1, 5_000)),
             ("acquire k --wait 2h", (120, 60_000)),

@@ -53,7 +53,8 @@ enum Command {
     /// lock reaches its --max-hold.
     #[command(after_help = format!("The command's environment has the session id in \
         EVERMIND_SESSION, and this connection in\nEVERMIND_BASE_URL, EVERMIND_API_KEY and \
-        EVERMIND_CA_FILE. Unset EVERMIND_SESSION to acquire a\nlock with --lease.\n\n{}", help::RUN_TABLE))]
+        EVERMIND_CA_FILE. A key command, or a file with a JWT,\nis passed in EVERMIND_API_KEY_COMMAND or \
+        EVERMIND_API_KEY_FILE instead. Unset\nEVERMIND_SESSION to acquire a lock with --lease.\n\n{}", help::RUN_TABLE))]
     Run {
         #[command(flatten)]
         terms: Terms,
@@ -91,14 +92,16 @@ struct Terms {
     /// Time after which the session expires without a keep-alive, 1s to 24h
     #[arg(long, value_parser = parse_ttl, value_name = "TIME", default_value = "15s")]
     ttl: Duration,
-    /// Owner label shown to other clients for the session's locks; defaults to user@host:pid
+    /// Owner label shown to other clients for the session's locks; defaults to user@host:pid, or
+    /// the subject of a JWT
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
 }
 
 impl Terms {
-    fn owner(&self, pid: u32) -> Option<String> {
-        self.owner.clone().or_else(|| owner::of(pid))
+    fn owner(&self, connection: &Connection, pid: u32) -> Option<String> {
+        let default = || owner::unless_jwt(connection, pid);
+        self.owner.clone().or_else(default)
     }
 }
 
@@ -119,9 +122,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
             connection,
             command,
         } => {
-            let owner = terms.owner(std::process::id());
-            let run =
-                lock::run::session::run(connection, terms.ttl, owner.as_deref(), options, command);
+            let owner = || terms.owner(connection, std::process::id());
+            let run = lock::run::session::run(connection, terms.ttl, owner, options, command);
             return single_threaded()?.block_on(run);
         }
         Command::Open { common, .. } | Command::Close { common, .. } => {
@@ -137,8 +139,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 async fn execute(client: &Client, command: &Command) -> Result<Output, Error> {
     let (json, text) = match command {
-        Command::Open { terms, .. } => {
-            let owner = terms.owner(parent_id());
+        Command::Open { terms, common } => {
+            let owner = terms.owner(&common.connection, parent_id());
             let opening = client.open_session(terms.ttl, owner.as_deref());
             let response = progress::wait_for(client, NO_RESPONSE_YET, opening).await?;
             // Only the id, for scripts.

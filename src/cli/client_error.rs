@@ -18,6 +18,10 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             USAGE,
             "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN",
         ),
+        Error::TokenProvider(_) => (
+            UNAVAILABLE,
+            "the command of --api-key-command or EVERMIND_API_KEY_COMMAND must print only an API key or a JWT, and exit with 0",
+        ),
         Error::MaybeCreated { .. } => (UNAVAILABLE, MAYBE_CREATED),
         Error::NoMajority { answered, .. } if !answered.is_empty() => (UNAVAILABLE, NO_MAJORITY),
         Error::Authority(_) => (

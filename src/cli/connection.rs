@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use evermind_client::{Client, Endpoint, Trust, tls_config};
+use evermind_client::{Client, Endpoint, Error, Trust, is_jwt, tls_config};
 use evermind_process::exit::Failure;
 use evermind_process::secret;
 
 use super::client_error::to_failure;
 use super::contexts::{Context, Contexts};
+use super::key_command::{self, API_KEY_COMMAND};
 use super::known_cluster;
 use super::running_dev::RunningDev;
 use super::target::{CONTEXT_VARIABLE, Selection, Target, URL_VARIABLE};
@@ -19,6 +20,8 @@ use super::target::{CONTEXT_VARIABLE, Selection, Target, URL_VARIABLE};
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(3);
 /// The time by which an unconfirmed release delays the exit of a command.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same with `--api-key-command`, which may have to run first.
+const RELEASE_TIMEOUT_WITH_COMMAND: Duration = Duration::from_secs(10);
 
 pub(crate) const API_KEY: &str = "EVERMIND_API_KEY";
 const API_KEY_FILE: &str = "EVERMIND_API_KEY_FILE";
@@ -197,9 +200,17 @@ pub(crate) struct Connection {
     #[arg(
         long,
         value_name = "FILE",
-        help = "File that contains the API key [env: EVERMIND_API_KEY_FILE=]"
+        help = "File that contains the API key or a JWT; read again when it changes [env: EVERMIND_API_KEY_FILE=]"
     )]
     api_key_file: Option<PathBuf>,
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        conflicts_with_all = ["api_key", "api_key_file"],
+        help = "Shell command that prints a JWT or an API key; run again before the JWT expires, \
+        and after a 401 [env: EVERMIND_API_KEY_COMMAND=]"
+    )]
+    api_key_command: Option<String>,
     /// The key as it was first read. The file may be a pipe, which can be read only once.
     #[arg(skip)]
     given_api_key: OnceLock<Option<String>>,
@@ -216,18 +227,55 @@ impl Connection {
         })
     }
 
+    /// Returns `true` if the API key is a JWT. Call it after [`Self::client`], which reports errors.
+    pub(crate) fn has_jwt(&self) -> bool {
+        self.api_key().is_ok_and(|key| is_jwt(&key))
+    }
+
+    /// Returns `true` if a flag or a variable gives an API key, even an invalid one. Runs no command.
+    pub(super) fn has_given_api_key(&self) -> bool {
+        !matches!(self.key_command(), Ok(None)) || !matches!(self.given_api_key(), Ok(None))
+    }
+
     /// Reads the API key from a flag, or else from an environment variable.
-    pub(super) fn given_api_key(&self) -> Result<Option<String>, Failure> {
+    fn given_api_key(&self) -> Result<Option<String>, Failure> {
         if let Some(key) = self.given_api_key.get() {
             return Ok(key.clone());
         }
         let flags = (self.api_key.clone(), self.api_key_file.clone());
-        let key = secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)?;
+        let key = match self
+            .key_command()?
+            .map(|command| key_command::run(&command))
+        {
+            Some(key) => Some(key.map_err(Error::TokenProvider).map_err(to_failure)?),
+            None => secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)?,
+        };
         Ok(self.given_api_key.get_or_init(|| key).clone())
     }
 
     pub(crate) fn has_api_key_flag(&self) -> bool {
-        self.api_key.is_some() || self.api_key_file.is_some()
+        self.api_key.is_some() || self.api_key_file.is_some() || self.api_key_command.is_some()
+    }
+
+    /// Returns the command that the API key comes from.
+    fn key_command(&self) -> Result<Option<String>, Failure> {
+        if self.has_api_key_flag() {
+            return Ok(self.api_key_command.clone());
+        }
+        let variable = self.nodes.variables()?;
+        let Some(command) = variable(API_KEY_COMMAND) else {
+            return Ok(None);
+        };
+        match [API_KEY, API_KEY_FILE]
+            .iter()
+            .find(|name| variable(name).is_some())
+        {
+            Some(other) => Err(Failure::usage(format!(
+                "both {other} and {API_KEY_COMMAND} are set"
+            ))
+            .hint("set only one")),
+            None => Ok(Some(command.to_string_lossy().into_owned())),
+        }
     }
 
     /// Returns the file that the API key comes from, if it can be read again.
@@ -242,21 +290,30 @@ impl Connection {
 
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let (urls, api_key) = (self.nodes.urls()?, self.api_key()?);
-        let client = match self.reloadable_key_file()? {
-            Some(file) => Client::from_key_file(urls, file),
-            None => Client::new(urls, &api_key),
+        let mut release_timeout = RELEASE_TIMEOUT;
+        let client = match (self.key_command()?, self.reloadable_key_file()?) {
+            (Some(command), _) => {
+                release_timeout = RELEASE_TIMEOUT_WITH_COMMAND;
+                key_command::client(urls, api_key, command)
+            }
+            (None, Some(file)) => Client::from_key_file(urls, file),
+            (None, None) => Client::new(urls, &api_key),
         };
         let client = client.map_err(to_failure)?.patient();
         self.nodes
-            .trusted_by(client.with_release_timeout(RELEASE_TIMEOUT))
+            .trusted_by(client.with_release_timeout(release_timeout))
     }
 
     /// Returns the variables with which another `evermind` process gets this connection.
     pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Failure> {
-        let mut variables = vec![
-            (URL_VARIABLE, self.nodes.urls()?.join(",")),
-            (API_KEY, self.api_key()?),
-        ];
+        // A JWT may expire before the other process uses it.
+        let file = self.reloadable_key_file()?.filter(|_| self.has_jwt());
+        let key = match (self.key_command()?, file.map(std::path::absolute)) {
+            (Some(command), _) => (API_KEY_COMMAND, command),
+            (None, Some(Ok(file))) => (API_KEY_FILE, file.to_string_lossy().into_owned()),
+            _ => (API_KEY, self.api_key()?),
+        };
+        let mut variables = vec![(URL_VARIABLE, self.nodes.urls()?.join(",")), key];
         if let Some((name, _)) = self.nodes.context()? {
             variables.push((CONTEXT_VARIABLE, name.to_owned()));
         }

@@ -27,7 +27,7 @@ impl StatusConnection {
             && target.saved.admin_token.is_none()
             && target.saved.api_key.is_none()
             && matches!(self.admin.given(variables), Ok(None))
-            && matches!(self.with_key.given_api_key(), Ok(None))
+            && !self.with_key.has_given_api_key()
     }
 
     /// Returns a client with a 3 s response timeout, and `true` if it has the admin token.
@@ -41,13 +41,13 @@ impl StatusConnection {
             self.admin.has_flag()
         } else {
             let given = self.admin.given(nodes.variables()?);
-            match (given, self.with_key.given_api_key()) {
+            match (given, self.with_key.has_given_api_key()) {
                 // On a node's machine, the variable may name the tokens of all operators.
-                (Ok(Some(_)), _) | (Err(_), Ok(None)) => true,
-                (_, Ok(Some(_)) | Err(_)) => false,
-                (Ok(None), Ok(None)) if saved.admin_token.is_some() => true,
-                (Ok(None), Ok(None)) if saved.api_key.is_some() => false,
-                (Ok(None), Ok(None)) => {
+                (Ok(Some(_)), _) | (Err(_), false) => true,
+                (_, true) => false,
+                (Ok(None), false) if saved.admin_token.is_some() => true,
+                (Ok(None), false) if saved.api_key.is_some() => false,
+                (Ok(None), false) => {
                     let hint = "select a context with `evermind context use`, or set --admin-token-file or --api-key-file; `evermind dev` starts a local cluster that needs neither";
                     return Err(nodes.missing(
                         "admin token or API key",

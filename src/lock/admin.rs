@@ -35,7 +35,7 @@ pub(super) struct Scope {
     #[arg(long)]
     pub(super) identity: Option<String>,
     #[command(flatten)]
-    connection: Connection,
+    pub(super) connection: Connection,
     #[command(flatten)]
     admin: AdminToken,
     /// Print the server's response as JSON

@@ -31,7 +31,8 @@ use crate::cli::{duration, output, progress};
 pub(crate) struct Args {
     /// Election name, also used as the lock name
     name: String,
-    /// Value shown to observers, for example this candidate's address; defaults to user@host:pid
+    /// Value shown to observers, for example this candidate's address; defaults to user@host:pid,
+    /// or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
     /// Leader's lease: the maximum time until another candidate replaces a failed leader

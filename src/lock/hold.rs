@@ -40,7 +40,7 @@ pub(super) struct Hold {
     #[arg(long, value_parser = duration::parse_or_forever, value_name = "TIME")]
     #[arg(default_value = "5s", conflicts_with = "identity")]
     wait: Duration,
-    /// Owner label shown to other clients; defaults to user@host:pid
+    /// Owner label shown to other clients; defaults to user@host:pid, or the subject of a JWT
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
     #[command(flatten)]
@@ -95,19 +95,16 @@ impl Hold {
         Some(left.unwrap_or_default().max(Duration::from_millis(1)))
     }
 
-    fn owner(&self) -> Option<String> {
-        self.owner.clone().or_else(|| owner::of(parent_id()))
-    }
-
     /// Places the hold with an API key, and returns the response.
     async fn as_client(&self, client: &Client) -> Result<String, Error> {
         let key = &self.target.key;
         let lease = self.lease().unwrap_or(Duration::MAX);
         let reason = ("reason".to_owned(), self.reason.clone().into());
+        let default_owner = || owner::unless_jwt(&self.target.scope.connection, parent_id());
         let request = AcquireRequest {
             hold: true,
             fifo: true,
-            owner: self.owner(),
+            owner: self.owner.clone().or_else(default_owner),
             metadata: Some(Metadata::from_iter([reason])),
             ..AcquireRequest::new(key, lease).with_wait(Wait::lasting(self.wait.min(lease)))
         };
@@ -127,7 +124,7 @@ impl Hold {
         let request = HoldRequest {
             key: self.target.key.clone(),
             reason: self.reason.clone(),
-            owner: self.owner(),
+            owner: self.owner.clone().or_else(|| owner::of(parent_id())),
             lease_ms: self.lease().map(duration::as_ms),
             soft_fail: false,
         };

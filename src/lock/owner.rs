@@ -1,5 +1,12 @@
 //! The default owner of a lock: `user@host:pid`.
 
+use crate::cli::connection::Connection;
+
+/// Works like [`of`], but returns `None` for a JWT, whose subject the server uses instead.
+pub(crate) fn unless_jwt(connection: &Connection, pid: u32) -> Option<String> {
+    of(pid).filter(|_| !connection.has_jwt())
+}
+
 /// Returns the owner label for process `pid`, or `None` if the server would reject the label.
 pub(crate) fn of(pid: u32) -> Option<String> {
     let host = rustix::system::uname();

@@ -31,7 +31,7 @@ use evermind_process::say;
 use self::held::{Begun, Held};
 use self::job::{Job, not_begun};
 pub(crate) use self::options::JobOptions;
-use super::{AcquireArgs, session_id, waiting};
+use super::{AcquireArgs, owner, session_id, waiting};
 use crate::cli::connection::Connection;
 use crate::cli::progress::{self, NO_RESPONSE_YET};
 use crate::cli::{duration, help};
@@ -42,6 +42,7 @@ const LEASE_MIN: Duration = Duration::from_secs(1);
 const CREDENTIALS: &[&str] = &[
     "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
+    "EVERMIND_API_KEY_COMMAND",
     "EVERMIND_LICENCE_KEY",
     "EVERMIND_ADMIN_TOKEN",
     "EVERMIND_ADMIN_TOKEN_FILE",
@@ -164,7 +165,7 @@ fn check_times(args: &Args) -> Result<(), Failure> {
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_times(args)?;
-    let mut request = args.lock.request(std::process::id());
+    let mut request = args.lock.request();
     if let Some(uuid) = request.uuid.as_ref().filter(|_| !args.adopt) {
         check_room_for_suffix(uuid)?;
     }
@@ -178,12 +179,14 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
         );
     }
     let client = args.connection.client()?;
+    // Without --owner, a lock of a session inherits the session's owner.
+    if request.owner.is_none() && args.session.is_none() {
+        request.owner = owner::unless_jwt(&args.connection, std::process::id());
+    }
     let joined = OnceLock::new();
     let begin = async {
         let session = match &args.session {
             Some(id) => {
-                // Without --owner, the lock inherits the session's owner.
-                request.owner.clone_from(&args.lock.owner);
                 let joining = client.join_session(id);
                 let session = progress::wait_for(&client, NO_RESPONSE_YET, joining)
                     .await

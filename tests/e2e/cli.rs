@@ -7,6 +7,7 @@ mod doctor;
 mod events;
 mod frozen_nodes;
 mod hostile_text;
+mod key_command;
 mod keys_command;
 mod lock_command;
 mod lock_run;

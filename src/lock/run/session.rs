@@ -17,7 +17,9 @@ use crate::cli::progress::{self, NO_RESPONSE_YET};
 const UNSET: &[&str] = &[
     "EVERMIND_CA_FILE",
     "EVERMIND_CONTEXT",
+    "EVERMIND_API_KEY",
     "EVERMIND_API_KEY_FILE",
+    "EVERMIND_API_KEY_COMMAND",
     "EVERMIND_LICENCE_KEY",
     "EVERMIND_ADMIN_TOKEN",
     "EVERMIND_ADMIN_TOKEN_FILE",
@@ -27,15 +29,16 @@ const UNSET: &[&str] = &[
 pub(crate) async fn run(
     connection: &Connection,
     ttl: Duration,
-    owner: Option<&str>,
+    owner: impl FnOnce() -> Option<String>,
     options: &JobOptions,
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
     options.check_grace(ttl, "--ttl")?;
     let client = connection.client()?;
     let mut set = connection.variables()?;
+    let owner = owner();
     let open = async {
-        let opening = client.session(ttl, owner);
+        let opening = client.session(ttl, owner.as_deref());
         let session = progress::wait_for(&client, NO_RESPONSE_YET, opening)
             .await
             .map_err(not_begun)?;
