@@ -1,5 +1,6 @@
 """The life of one release. Each step begins and ends with three healthy nodes."""
 
+import json
 import socket
 import uuid
 
@@ -79,6 +80,40 @@ def redis_clients(release):
     assert call(host, int(port), "SET from-redis mine NX PX 1000") == ["+OK"]
 
 
+def keys_in_git(release):
+    """The value `keys` is applied by an install and an upgrade, but not by a rollback."""
+    file = release.kubelet.directory / "keys.toml"
+    issuer = json.loads(release.kubectl("get", "--raw=/.well-known/openid-configuration").stdout)["issuer"]
+    jwks = json.dumps(release.kubectl("get", "--raw=/openid/v1/jwks").stdout)
+    token = release.kubectl("create", "token", "default", "--audience=chart").stdout.strip()
+
+    def keys(licence, namespace):
+        rule = f'issuer = "{issuer}"\naudience = "chart"\nsubject = "system:serviceaccount:{namespace}:*"\njwks = {jwks}'
+        file.write_text(f'[[licences]]\nname = "{licence}"\n[[licences.rules]]\n{rule}\n')
+        return f"--set-file=keys={file}"
+
+    def status():
+        connection = release.clients.connect()
+        connection.request("GET", "/v1/locks", headers={"Authorization": f"Bearer {token}"})
+        return connection.getresponse().status
+
+    release.uninstall()
+    # Without --wait, the hook starts before the nodes are up.
+    release.helm("install", keys("pods", NAMESPACE))
+    release.connect()
+    assert status() == 200
+    log = release.kubelet.pod(f"{NAME}-keys").log.read_text()
+    assert '+ licence "pods"' in log and "evl_" not in log, log
+    assert "post-upgrade hooks failed" in release.upgrade(keys("renamed", "other"), check=False).stderr
+    assert status() == 200
+    release.upgrade(keys("pods", "other"))
+    until("the token is refused", lambda: status() == 401)
+    release.helm("rollback", "1", "--wait", "--timeout=10m")
+    assert status() == 401
+    release.upgrade("--set=keys=")
+    release.kubectl("delete", "job", f"{NAME}-keys")
+
+
 def upgrade_without_failure_tolerance(release):
     pods = [release.pod(n) for n in (1, 2)]
     run("ip", "link", "set", release.pod(0).namespace, "down")
@@ -154,6 +189,7 @@ STEPS = [
     scaling,
     rolling_upgrade,
     redis_clients,
+    keys_in_git,
     upgrade_without_failure_tolerance,
     mistakes.reinstall_with_too_few_replicas,
     reinstall,

@@ -25,6 +25,10 @@ extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# The licences and trust rules, as the text of a file for `evermind keys apply`: --set-file keys=keys.toml
+# A Job applies it after each install and upgrade. Empty: the chart leaves them alone.
+keys: ""
+
 tls:
   # More names for the certificates, such as the name of a load balancer.
   extraNames: []

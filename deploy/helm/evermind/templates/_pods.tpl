@@ -41,7 +41,8 @@ annotations: {{- toYaml . | nindent 2 }}
 {{/*
 A pod that runs commands against the cluster, one after another.
 Takes a dict: root (the chart's context), url, commands (a list of argument lists), and optionally
-serviceAccount. With bootstrap: true, the pod gets an API token and the user's variables and volumes.
+serviceAccount, and configMap, whose files appear in /etc/evermind. With bootstrap: true, the pod gets
+an API token and the user's variables and volumes.
 */}}
 {{- define "evermind.commandPod" -}}
 {{- $extra := ternary .root.Values dict (hasKey . "bootstrap") -}}
@@ -88,30 +89,40 @@ volumes:
         - secret:
             name: {{ include "evermind.caSecret" .root | quote }}
             items: [{ key: ca.crt, path: ca.crt }]
+        {{- with .configMap }}
+        - configMap: { name: {{ . }} }
+        {{- end }}
   {{- range $extra.extraVolumes }}
   - {{ toJson . }}
   {{- end }}
 {{- end -}}
 
-{{/* A Job that Helm runs as a hook. Takes a dict: root (the chart's context), event, and commands. */}}
+{{/*
+A Job that Helm runs as a hook. Takes a dict: root (the chart's context), event, commands, and
+optionally component (default: the event), configMap, and keepLog, which keeps a successful Job for a day.
+*/}}
 {{- define "evermind.hook" -}}
 {{- $name := include "evermind.name" .root -}}
 {{- $account := (.root.Values.serviceAccount).existing | default (printf "%s-hook" $name) -}}
+{{- $component := .component | default .event -}}
 {{- $url := printf "https://%s:7600" (include "evermind.host" .root) -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-{{ .event }}
+  name: {{ $name }}-{{ $component }}
   namespace: {{ quote .root.Release.Namespace }}
   labels: {{- include "evermind.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: {{ .event }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation{{ if not .keepLog }},hook-succeeded{{ end }}
 spec:
+  {{- if .keepLog }}
+  ttlSecondsAfterFinished: 86400
+  {{- end }}
   backoffLimit: 0
   # Below Helm's default timeout of 5 min: a pod that starts after Helm gave up must change nothing.
   activeDeadlineSeconds: 280
   template:
-    metadata: {{- include "evermind.commandMetadata" (dict "root" .root "component" .event) | nindent 6 }}
-    spec: {{- include "evermind.commandPod" (dict "root" .root "url" $url "commands" .commands "serviceAccount" $account) | nindent 6 }}
+    metadata: {{- include "evermind.commandMetadata" (dict "root" .root "component" $component) | nindent 6 }}
+    spec: {{- include "evermind.commandPod" (dict "root" .root "url" $url "commands" .commands "serviceAccount" $account "configMap" .configMap) | nindent 6 }}
 {{- end -}}

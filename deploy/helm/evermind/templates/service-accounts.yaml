@@ -17,7 +17,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "evermind.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: post-install,pre-upgrade,pre-rollback
+    helm.sh/hook: post-install,pre-upgrade,post-upgrade,pre-rollback
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}

@@ -1,0 +1,22 @@
+{{- /*
+No hook runs for a rollback: it would admit the tokens of deleted rules again, and would fail if a
+licence has been added since. No value passes --allow-revoke, because --reuse-values would keep it.
+*/}}
+{{- if .Values.keys }}
+{{- $name := printf "%s-keys" (include "evermind.name" .) }}
+{{- $commands := list (list "keys" "apply" "/etc/evermind/keys.toml") }}
+{{- /* Without --wait, a new cluster is not up yet. A running one needs only a majority. */}}
+{{- if or .Release.IsInstall (include "evermind.needsBootstrap" .) }}
+{{- $commands = prepend $commands (list "cluster" "wait" "--timeout=4m") }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "evermind.labels" . | nindent 4 }}
+data:
+  keys.toml: {{ toJson .Values.keys }}
+---
+{{ include "evermind.hook" (dict "root" . "event" "post-install,post-upgrade" "component" "keys" "commands" $commands "configMap" $name "keepLog" true) }}
+{{- end }}
