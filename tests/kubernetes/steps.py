@@ -11,6 +11,8 @@ from support import run, until
 
 
 def install(release):
+    # Until then, the API server refuses every pod for another reason.
+    until("the namespace has its service account", lambda: release.get("serviceaccounts/default"))
     refused = release.kubectl("run", "root", "--image=none", check=False)
     assert "violates PodSecurity" in refused.stderr, "the namespace does not enforce the restricted profile"
     release.helm("install", "--wait", "--wait-for-jobs", "--timeout=10m")
