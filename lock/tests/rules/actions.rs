@@ -271,6 +271,7 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
             hash: line.hash(2)?,
             terms: key_terms(line)?,
         },
+        "trust" => Action::CreateTrustRule(Box::new(crate::trust_rules::create(line)?)),
         "delete-key" => Action::DeleteApiKey {
             licence: line.hash(1)?,
             hash: line.hash(2)?,
@@ -305,7 +306,7 @@ pub(crate) fn session(number: u64) -> SessionId {
     SessionId(u128::from(number).to_be_bytes())
 }
 
-fn key_terms(line: &Line<'_>) -> Result<KeyTerms, String> {
+pub(crate) fn key_terms(line: &Line<'_>) -> Result<KeyTerms, String> {
     Ok(KeyTerms {
         name: line.options.get("name").map(|n| KeyName::new(n).unwrap()),
         expires_ms: line.given("expires")?,

@@ -18,4 +18,5 @@ mod script;
 mod scripts;
 mod tenants;
 mod text;
+mod trust_rules;
 mod values;

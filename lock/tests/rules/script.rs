@@ -12,6 +12,7 @@ use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{
     Action, Attachment, AuditId, Command, Description, LicenceId, LockMode, OpId, Operation, Stamp,
 };
+use evermind_lock::lineage::Lineage;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::member::Member;
 use evermind_lock::names::Key;
@@ -242,6 +243,7 @@ impl Script {
                 Some(licence) => licence_text(&licence),
                 None => "no such licence".to_owned(),
             },
+            "rules" => crate::trust_rules::rules_text(&self.table),
             "keys-of" => format!("{:?}", self.table.api_keys_of(LicenceId(line.number(1)?))),
             "changes" => {
                 let changes = self.table.take_changes();
@@ -450,8 +452,11 @@ fn cluster_text(table: &LockTable) -> String {
     )
 }
 
-/// Applies the option `names=a,b` of a restore.
+/// Applies the option `names=a,b` or the word `drill` of a restore.
 fn admitting(frozen: Frozen, line: &Line<'_>) -> Frozen {
+    if line.words.contains(&"drill") {
+        return frozen.with_lineage(Lineage::DRILL);
+    }
     match line.options.get("names") {
         Some(names) => frozen.with_admitted_names(names.split(',').map(|n| n.parse().unwrap())),
         None => frozen,

@@ -185,6 +185,12 @@ fn bytes_by_kind() -> Vec<(&'static str, usize)> {
             let (name, prefix) = (text(KEY_NAME_BYTES_MAX), text(KEY_BYTES_MAX));
             API_KEYS_MAX * record((8_u8, N), (8_u8, Some(name), Some(N), Some(prefix), 7_u8))
         },
+        RecordKey::TrustRule(_) => {
+            let texts = [(); 3].map(|()| text(TRUST_TEXT_BYTES_MAX));
+            let claims = vec![(&texts[0], &texts[0]); CLAIMS_PER_TRUST_RULE_MAX];
+            let keys = (0_u8, Some(text(KEY_SOURCE_BYTES_MAX)));
+            TRUST_RULES_MAX * record((19_u8, N), (19_u8, &texts, claims, keys))
+        },
         RecordKey::Audit(_) => {
             let texts = [(); 5].map(|()| text(AUDIT_TEXT_BYTES_MAX));
             AUDIT_EVENTS_MAX * record((9_u8, N), (9_u8, N, &texts, Some(&texts[0])))
