@@ -6,6 +6,7 @@
 mod locks;
 mod options;
 mod requests;
+mod trust_rules;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ pub use self::options::OptionsRecord;
 pub use self::requests::{
     ClientRecord, IdempotencyRecord, KeptAnswer, KeptRequest, KeptState, NodeRecord, RequestName,
 };
+pub use self::trust_rules::{KeySourceRecord, TrustRuleRecord};
 
 /// All records of a lock table, by key.
 pub type Records = BTreeMap<RecordKey, TableRecord>;
@@ -74,6 +76,8 @@ pub enum TableRecord {
     Lineage(Vec<(u32, u64, bool)>, bool),
     /// The expiry and the id of each ended console login of a group, in ascending order.
     Logouts(Vec<(u64, [u8; 12])>),
+    /// The trust rule of an API key.
+    TrustRule(TrustRuleRecord),
 }
 
 /// The names of the nodes, and the first fencing token. An empty roster is not stored.

@@ -41,7 +41,7 @@ use evermind_lock::table::EntryContext;
 use self::holders::Holding;
 use crate::records::{
     ApiKeyRecord, ClientRecord, ForcedReleaseRecord, IdempotencyRecord, LicenceRecord,
-    RosterRecord, SessionRecord, WaiterRecord,
+    RosterRecord, SessionRecord, TrustRuleRecord, WaiterRecord,
 };
 use expiry::{Budget, Scheduled};
 use idempotency::nodes::NodeState;
@@ -148,6 +148,7 @@ pub struct Model {
     clients: BTreeMap<ClientKey, ClientRecord>,
     keys: BTreeMap<KeyId, (KeyHash, ApiKeyRecord)>,
     terms: BTreeMap<KeyId, KeyTerms>,
+    trust_rules: BTreeMap<KeyId, TrustRuleRecord>,
     hashes: BTreeMap<KeyHash, KeyId>,
     deleted: BTreeSet<KeyHash>,
     licences: BTreeMap<LicenceId, LicenceRecord>,
@@ -338,6 +339,7 @@ impl Model {
                 },
                 _,
             ) => self.issue_key(licence, hash, Some(terms)),
+            (Action::CreateTrustRule(create), _) => self.create_trust_rule(*create),
             (Action::BeginAudit(entry), _) => self.begin_audit(entry),
             (Action::EndAudit { event, outcome }, _) => {
                 if let Some(event) = self.audit.get_mut(&event) {

@@ -6,6 +6,7 @@ pub(crate) mod idempotency;
 pub(crate) mod locks;
 pub(crate) mod members;
 pub(crate) mod sessions;
+pub(crate) mod trust_rules;
 pub(crate) mod values;
 
 use evermind_lock::command::Action;
@@ -42,6 +43,7 @@ pub(crate) fn general(step: &mut Step<'_>) -> Action {
         (1, accounts::revoke_licence),
         (1, accounts::update_licence),
         (3, accounts::create_key),
+        (2, trust_rules::create),
         (1, accounts::delete_key),
         (1, accounts::delete_key_by_id),
         (1, accounts::log_out),
@@ -98,6 +100,18 @@ pub(crate) fn with_values(step: &mut Step<'_>) -> Action {
         (25, crowd),
         (3, forced::release),
         (1, accounts::update_licence),
+    ];
+    one_of(step, WEIGHTS)
+}
+
+pub(crate) fn with_trust_rules(step: &mut Step<'_>) -> Action {
+    const WEIGHTS: &[(u64, Generate)] = &[
+        (30, trust_rules::create),
+        (3, trust_rules::delete),
+        (30, locks::acquire),
+        (15, general),
+        (2, accounts::update_licence),
+        (1, accounts::revoke_licence),
     ];
     one_of(step, WEIGHTS)
 }

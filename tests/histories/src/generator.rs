@@ -60,6 +60,7 @@ impl Generator {
             Mix::Logouts => orderly_entry(step, actions::accounts::log_out),
             Mix::Members if step.choices.percent(50) => orderly_entry(step, actions::membership),
             Mix::Members | Mix::General | Mix::Hostile => any_entry(step, actions::general),
+            Mix::TrustRules => any_entry(step, actions::with_trust_rules),
             Mix::Exclusive => any_entry(step, actions::exclusive),
         }
         self.steps += 1;

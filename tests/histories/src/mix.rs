@@ -23,6 +23,8 @@ pub enum Mix {
     Members,
     /// Console logouts, enough to reach their limit.
     Logouts,
+    /// Trust rules that conflict and replace each other, while requests wait under their keys.
+    TrustRules,
     /// Every action as a malicious peer might send it, with forged ids and numbers of any size.
     Hostile,
 }

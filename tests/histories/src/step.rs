@@ -5,6 +5,7 @@ use evermind_lock::command::{KeyId, OpId, SessionId};
 use evermind_lock::names::Holder;
 use evermind_lock::table::LockTable;
 
+use crate::actions::trust_rules;
 use crate::choices::Choices;
 use crate::log::Log;
 use crate::mix::Mix;
@@ -31,6 +32,12 @@ impl Step<'_> {
     }
 
     pub(crate) fn caller(&mut self) -> KeyId {
+        if self.mix == Mix::TrustRules
+            && self.choices.percent(80)
+            && let Some(key) = trust_rules::existing(self)
+        {
+            return key;
+        }
         KeyId(self.choices.sample(match self.mix {
             Mix::Exclusive => &[(3, 1..=5), (1, 4..=4), (1, 9..=9)],
             Mix::SharedLock | Mix::Semaphore => &[(8, 1..=1), (1, 3..=5)],

@@ -60,7 +60,7 @@ fn refused(refusal: &Refusal) -> Reply {
         Refusal::LicenceNotFound => (404, "licence_not_found", 0),
         Refusal::ApiKeyNotFound => (404, "api_key_not_found", 0),
         Refusal::Member(MemberRefusal::Unknown(_)) => (404, "member_not_found", 0),
-        Refusal::Member(_) => (409, "cluster_conflict", 0),
+        Refusal::Member(_) | Refusal::TrustRuleConflict { .. } => (409, "cluster_conflict", 0),
         Refusal::Restoring { .. } => (503, "restoring", 0),
         Refusal::QuotaExceeded { .. } => (402, "quota_exceeded", 0),
         Refusal::KeyRevoked {

@@ -3,6 +3,7 @@
 
 mod api_keys;
 mod calendar;
+mod trust_rules;
 
 use evermind_lock::command::{CreateLicence, KeyHash, KeyId, LicenceId, UpdateLicence};
 use evermind_lock::key_set::{KeySet, LockKeys};

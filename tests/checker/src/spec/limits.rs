@@ -74,6 +74,10 @@ pub(super) const LOCKS_MAX: usize = 4_194_304;
 pub(super) const LICENCES_MAX: usize = 16_384;
 pub(super) const API_KEYS_MAX: usize = 65_536;
 pub(super) const API_KEYS_PER_LICENCE_MAX: usize = 1_024;
+pub(super) const TRUST_RULES_MAX: usize = 1_024;
+pub(super) const CLAIMS_PER_TRUST_RULE_MAX: usize = 8;
+/// Bytes of a rule's CA certificates or inline keys.
+pub(super) const KEY_SOURCE_BYTES_MAX: usize = 16_384;
 /// Attempts in a period.
 pub(super) const ALLOWANCE_MAX: u64 = (1 << 53) - 1;
 /// Earlier periods whose usage a licence keeps.

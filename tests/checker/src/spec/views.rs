@@ -239,6 +239,7 @@ impl Model {
         records.extend(members.chain(clients));
         records.extend(self.claim_records());
         records.extend(self.logout_records());
+        records.extend(self.trust_rule_records());
         records.extend(self.pinned.iter().map(|(resource, (limit, until_ms))| {
             let record = TableRecord::PinnedLimit(*limit, *until_ms);
             (RecordKey::PinnedLimit(resource.clone()), record)

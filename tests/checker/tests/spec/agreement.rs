@@ -102,6 +102,11 @@ fn the_table_agrees_on_logouts() {
 }
 
 #[test]
+fn the_table_agrees_on_trust_rules() {
+    check(&histories(Mix::TrustRules), 60, agrees);
+}
+
+#[test]
 fn the_table_agrees_during_a_backlog() {
     // These histories are several times longer.
     check(&histories(Mix::Floods), 40, agrees);

@@ -81,6 +81,19 @@ impl Missing {
                 effect => self.reach(&(effect, result)),
             }
         }
+        if let (Action::CreateTrustRule(create), Outcome::ApiKeyCreated(key)) = (action, outcome) {
+            let change = match create.replaces {
+                None => "Added",
+                Some(old) if old == *key => "Rotated",
+                Some(_) => "Replaced",
+            };
+            self.reach(&("Rule", change));
+            for event in &step.events {
+                if let Event::WaitEnded { outcome, .. } = event {
+                    self.reach(&(change, outcome));
+                }
+            }
+        }
         for event in &step.events {
             if let Event::WaitEnded { outcome, .. } = event {
                 self.reach(&("WaitEnded", outcome));
@@ -199,6 +212,15 @@ const WANTED: &[&str] = &[
     "JoinMember Refused Member DiskInUse",
     "NameMember Done",
     "NameMember Refused Member NameInUse",
+    "Rule Added",
+    "Rule Rotated",
+    "Rule Replaced",
+    "Replaced Refused KeyRevoked KeyDeleted",
+    "CreateTrustRule Refused ApiKeyNotFound",
+    "CreateTrustRule Refused KeyExpired",
+    "CreateTrustRule Refused LicenceInactive",
+    "CreateTrustRule Refused LicenceNotFound",
+    "CreateTrustRule Refused LimitReached TrustRules",
     "Repeated",
     "Behind",
 ];
@@ -216,6 +238,7 @@ fn the_histories_reach_every_action_and_outcome() {
         Mix::Values,
         Mix::Floods,
         Mix::Members,
+        Mix::TrustRules,
     ];
     for _ in 0..300 {
         for mix in mixes {

@@ -65,14 +65,14 @@ impl History {
 pub(crate) fn histories(mix: Mix) -> impl Strategy<Value = History> {
     let steps_max: usize = match mix {
         Mix::General | Mix::Hostile => 200,
-        Mix::Logouts => 150,
+        Mix::Logouts | Mix::TrustRules => 150,
         Mix::SharedLock | Mix::Semaphore | Mix::Pools | Mix::Values | Mix::Members => 120,
         Mix::Exclusive => 80,
         Mix::Floods => 60,
     };
     let seeds = vec(any::<u64>().no_shrink(), 1..steps_max);
     let upgrade_at = match mix {
-        Mix::Logouts | Mix::Pools | Mix::Values => Just(Some(0)).boxed(),
+        Mix::Logouts | Mix::Pools | Mix::Values | Mix::TrustRules => Just(Some(0)).boxed(),
         // A pending upgrade would suppress the changes of members.
         Mix::Members => prop::option::of(Just(0)).boxed(),
         _ => prop_oneof![Just(None), Just(Some(0)), (1..steps_max).prop_map(Some)].boxed(),

@@ -9,3 +9,4 @@ mod history;
 mod key_expiry;
 mod observer;
 mod request_records;
+mod trust_rules;

@@ -15,21 +15,27 @@ const MAX: u64 = 8_192 + 4;
 const CAPPED: Outcome = Outcome::Refused(Refusal::LimitReached(Limit::RequestRecords));
 const NOT_OWNER: Outcome = Outcome::Refused(Refusal::NotOwner);
 
-struct Both {
-    table: LockTable,
-    model: Model,
+/// A table and a model that must decide alike.
+pub(crate) struct Both {
+    pub(crate) table: LockTable,
+    pub(crate) model: Model,
     log_index: u64,
 }
 
 impl Both {
-    /// Returns a table and a model in which `ann` holds a lock, with a quota of 1 and [`MAX`] records.
-    fn full(cluster_version: u8) -> Self {
+    pub(crate) fn new(cluster_version: u8) -> Self {
         let mut both = Self {
             table: LockTable::new(),
             model: Model::new(),
             log_index: 0,
         };
         both.apply(Action::RaiseClusterVersion(cluster_version));
+        both
+    }
+
+    /// Returns a table and a model in which `ann` holds a lock, with a quota of 1 and [`MAX`] records.
+    fn full(cluster_version: u8) -> Self {
+        let mut both = Self::new(cluster_version);
         both.apply(licence(1, Some(1)));
         both.apply(Action::CreateApiKey {
             licence: KeyHash([1; 32]),
@@ -52,7 +58,7 @@ impl Both {
         both
     }
 
-    fn apply(&mut self, action: Action) -> Outcome {
+    pub(crate) fn apply(&mut self, action: Action) -> Outcome {
         self.log_index += 1;
         let at = EntryContext {
             log_index: self.log_index,
@@ -77,7 +83,7 @@ impl Both {
     }
 }
 
-fn licence(key: u8, limit: Option<u64>) -> Action {
+pub(crate) fn licence(key: u8, limit: Option<u64>) -> Action {
     Action::CreateLicence(CreateLicence {
         name: LicenceName::new("trial").unwrap(),
         identity: IdentityId::new("team").unwrap(),

@@ -14,7 +14,7 @@ use crate::names;
 use crate::step::Step;
 use crate::tenants::{FIXED_QUOTA, licence_of};
 
-fn licence(step: &mut Step<'_>) -> LicenceId {
+pub(super) fn licence(step: &mut Step<'_>) -> LicenceId {
     LicenceId(step.choices.number(match step.mix {
         Mix::Exclusive => 3..=5,
         _ => 0..=7,
@@ -83,7 +83,7 @@ pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
     }
 }
 
-fn key_terms(step: &mut Step<'_>) -> KeyTerms {
+pub(super) fn key_terms(step: &mut Step<'_>) -> KeyTerms {
     let prefix = step.choices.pick(&["key-", "key-0", "key-1", "key-2"]);
     let permissions = [Permission::Acquire, Permission::Read, Permission::Force].into_iter();
     let permissions = permissions.chain(step.uses_version_3(70).then_some(Permission::Hold));

@@ -23,7 +23,8 @@ pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
             Abandon Acquire AddApiKey AddMember AdmitName BeginAudit ChangeMember
-            CloseSession Conditional CreateApiKey CreateLicence DeleteApiKey DeleteApiKeyById
+            CloseSession Conditional CreateApiKey CreateLicence CreateTrustRule
+            DeleteApiKey DeleteApiKeyById
             DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
             IssueApiKey JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
@@ -37,15 +38,15 @@ pub fn coverage_names() -> Vec<&'static str> {
             ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased GrantEnded
             IdempotencyMismatch KeyExpired KindMismatch LicenceInactive LicenceNotFound
             LicenceUnknown LimitMismatch LockNotFound MaxHold NotOwner OperationStale QuotaExceeded
-            Restoring SessionLock SessionNotFound TokenMismatch Unauthorized UuidInUse
-            WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
+            Restoring SessionLock SessionNotFound TokenMismatch TrustRuleConflict Unauthorized
+            UuidInUse WaiterNotFound WouldDeadlock; Forbidden KeyRevoked LimitReached LockHeld Member),
         names!("refused Forbidden", Missing: Acquire Force Hold Prefix Read),
         names!("refused KeyRevoked", RevokeReason: KeyDeleted KeyExpired LicenceInactive),
         names!("refused LimitReached", Limit:
             ApiKeys ApiKeysPerLicence AttachmentsPerWaiter ClaimBytes ClaimsPerSession Cleanup
             ClientOperations Clients Descriptions IdempotencyKeys IdempotencyKeysPerWaiter Licences
             Locks LocksPerIdentity Members OpenOperations PinnedLimits RequestRecords Sessions
-            SessionsPerApiKey Waiters WaitersPerIdentity WaitersPerResource),
+            SessionsPerApiKey TrustRules Waiters WaitersPerIdentity WaitersPerResource),
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
         names!("refused Member", MemberRefusal:

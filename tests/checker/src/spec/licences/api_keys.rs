@@ -189,6 +189,7 @@ impl Model {
         if let Some((hash, _)) = self.keys.remove(&key) {
             self.hashes.remove(&hash);
             self.terms.remove(&key);
+            self.trust_rules.remove(&key);
         }
     }
 }

@@ -1,0 +1,115 @@
+//! Trust rules: API keys without a secret. The steps are numbered as in [`CreateTrustRule`].
+
+use evermind_lock::command::{CreateTrustRule, KeyId};
+use evermind_lock::outcome::{Limit, Outcome, Refusal};
+use evermind_lock::record::RecordKey;
+use evermind_lock::trust_rule::KeySource;
+
+use crate::records::{KeySourceRecord, TableRecord, TrustRuleRecord};
+use crate::spec::limits::{CLAIMS_PER_TRUST_RULE_MAX, KEY_SOURCE_BYTES_MAX, TRUST_RULES_MAX};
+use crate::spec::{Model, no};
+
+fn record_of(create: &CreateTrustRule) -> TrustRuleRecord {
+    let rule = &create.rule;
+    let claims = rule.claims.iter();
+    TrustRuleRecord {
+        issuer: rule.issuer.to_string(),
+        audience: rule.audience.to_string(),
+        subject: rule.subject.to_string(),
+        claims: claims
+            .map(|(name, pattern)| (name.to_string(), pattern.to_string()))
+            .collect(),
+        keys: match rule.keys.clone() {
+            KeySource::Discovery { ca } => KeySourceRecord::Discovery(ca),
+            KeySource::Inline(jwks) => KeySourceRecord::Inline(jwks),
+        },
+    }
+}
+
+/// Returns `true` if the rules differ at most in their key sources.
+fn has_same_tokens(a: &TrustRuleRecord, b: &TrustRuleRecord) -> bool {
+    (&a.issuer, &a.audience, &a.subject, &a.claims)
+        == (&b.issuer, &b.audience, &b.subject, &b.claims)
+}
+
+impl Model {
+    pub(in crate::spec) fn create_trust_rule(&mut self, create: CreateTrustRule) -> Outcome {
+        let rule = record_of(&create);
+        if let Err(refusal) = self.check_trust_rule(&create, &rule) {
+            return no(refusal);
+        }
+        // Step 5.
+        if let Some(old) = create.replaces
+            && has_same_tokens(&self.trust_rules[&old], &rule)
+            && self.terms[&old] == create.terms
+        {
+            self.trust_rules.insert(old, rule);
+            return Outcome::ApiKeyCreated(old);
+        }
+        if self.trust_rules.len() >= TRUST_RULES_MAX {
+            return no(Refusal::LimitReached(Limit::TrustRules));
+        }
+        let outcome = self.issue_key(create.licence, create.hash, Some(create.terms));
+        if let Outcome::ApiKeyCreated(key) = outcome {
+            self.trust_rules.insert(key, rule);
+            if let Some(old) = create.replaces {
+                self.delete_key_by_id(create.licence, old);
+            }
+        }
+        outcome
+    }
+
+    fn check_trust_rule(
+        &self,
+        create: &CreateTrustRule,
+        rule: &TrustRuleRecord,
+    ) -> Result<(), Refusal> {
+        // Step 1.
+        if !self.licences.contains_key(&create.licence) {
+            return Err(Refusal::LicenceNotFound);
+        }
+        if !self.is_active(create.licence) {
+            return Err(Refusal::LicenceInactive);
+        }
+        let expires_ms = create.terms.expires_ms;
+        if expires_ms.is_some_and(|date| date <= self.wall_ms) {
+            return Err(Refusal::KeyExpired);
+        }
+        // Step 2.
+        let licence_of = |key: &KeyId| self.keys[key].1.licence;
+        let is_own =
+            |key| self.trust_rules.contains_key(&key) && licence_of(&key) == create.licence;
+        let is_known =
+            self.hashes.contains_key(&create.hash) || self.deleted.contains(&create.hash);
+        if is_known || !create.replaces.is_none_or(is_own) {
+            return Err(Refusal::ApiKeyNotFound);
+        }
+        // Step 3.
+        let source_bytes = match &rule.keys {
+            KeySourceRecord::Discovery(None) => 0,
+            KeySourceRecord::Discovery(Some(text)) | KeySourceRecord::Inline(text) => text.len(),
+        };
+        if source_bytes > KEY_SOURCE_BYTES_MAX || rule.claims.len() > CLAIMS_PER_TRUST_RULE_MAX {
+            return Err(Refusal::LimitReached(Limit::TrustRules));
+        }
+        // Step 4.
+        for (key, other) in &self.trust_rules {
+            let licence = licence_of(key);
+            let is_taken = licence != create.licence
+                && (&other.issuer, &other.audience) == (&rule.issuer, &rule.audience);
+            if create.replaces != Some(*key) && (is_taken || has_same_tokens(other, rule)) {
+                return Err(Refusal::TrustRuleConflict { licence, key: *key });
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::spec) fn trust_rule_records(
+        &self,
+    ) -> impl Iterator<Item = (RecordKey, TableRecord)> {
+        self.trust_rules.iter().map(|(key, rule)| {
+            let record = TableRecord::TrustRule(rule.clone());
+            (RecordKey::TrustRule(*key), record)
+        })
+    }
+}
