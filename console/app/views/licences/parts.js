@@ -51,6 +51,8 @@ function Rule({ rule: { issuer, audience, subject, claims, ca, jwks } }) {
 
 /** @param {{ keys: ApiKey[] | undefined, onDelete?: (key: ApiKey) => void }} props */
 export function Keys({ keys, onDelete }) {
+  // A trust rule would take the room of the prefix.
+  const width = keys?.some(({ trustRule }) => trustRule) ? 's' : undefined;
   /** @type {Column<ApiKey>[]} */
   const columns = [
     {
@@ -60,7 +62,7 @@ export function Keys({ keys, onDelete }) {
         ${trustRule && html`<${Rule} rule=${trustRule} />`}
       `,
     },
-    { name: 'Prefix', cell: ({ prefix }) => (prefix ? html`<bdi class="mono">${prefix}</bdi>` : html`<span class="muted">All locks</span>`) },
+    { name: 'Prefix', width, cell: ({ prefix }) => (prefix ? html`<bdi class="mono">${prefix}</bdi>` : html`<span class="muted">All locks</span>`) },
     { name: 'Permissions', cell: ({ permissions }) => permissions.join(', ') },
     { name: 'Last used', width: 'm', cell: ({ lastUsed }) => (lastUsed ? lastUse(lastUsed) : html`<span class="muted">Never</span>`) },
     {

@@ -33,7 +33,7 @@ export function CreateTrustRule({ licence, onChanged, onClose }) {
   };
   if (created) {
     return html`<${FormDialog} key="created" title=${`Created trust rule ${created.id}`} onClose=${onClose}>
-      ${created.warning && html`<${Alert} tone="warn" title="The issuer's keys could not be fetched">${created.warning}<//>`}
+      ${created.warning && html`<${Alert} tone="warn" title="Its tokens cannot be verified yet">${created.warning}<//>`}
       <p>Clients read their token from <code>EVERMIND_API_KEY_FILE</code>, or get it from a token provider.</p>
     <//>`;
   }

@@ -84,7 +84,7 @@ describe("the console's licences", () => {
     await dialog.getByLabel('Other claims').fill('ref = a=b\n');
     await dialog.getByLabel('Prefix').fill('deploy/');
     await submit();
-    await dialog.getByText('could not be fetched').first().waitFor();
+    await dialog.getByText('could not be fetched').waitFor();
     await button(dialog, 'Close').click();
     await rows(page, 'API keys', /subject repo:acme\/\*.*ref a=b.*discovery/).waitFor();
 
