@@ -60,7 +60,7 @@ fn default_permissions() -> BTreeSet<String> {
 }
 
 /// Stands in for a text that is long, and may contain a private key by mistake.
-#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+#[allow(clippy::ref_option, reason = "serde passes a reference to the field")]
 fn digest<S: Serializer>(text: &Option<String>, to: S) -> Result<S::Ok, S::Error> {
     let short =
         |text: &String| format!("sha256:{}", HEXLOWER.encode(&hash(text.as_bytes()).0[..4]));
