@@ -9,7 +9,7 @@ use evermind_lock::outcome::{Limit, Outcome, Refusal};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::world::{MEASURED_MS, World};
-use crate::{admin, expiry, locks, pools, values};
+use crate::{admin, expiry, locks, pools, trust_rules, values};
 
 const TIME_MAX: Duration = Duration::from_millis(50);
 /// Other processes can slow a run down through the caches, so a slow case gets further runs.
@@ -75,6 +75,7 @@ cases! {
     Action::AddApiKey { .. } => admin::add_api_key;
     Action::CreateApiKey { .. } => admin::create_api_key;
     Action::IssueApiKey { .. } => admin::issue_api_key;
+    Action::CreateTrustRule(_) => trust_rules::replace_trust_rule;
     Action::DeleteApiKey { .. } => admin::delete_api_key;
     Action::DeleteApiKeyById { .. } => admin::delete_api_key_by_id;
     Action::BeginAudit(_) => admin::begin_audit;

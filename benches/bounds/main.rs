@@ -11,6 +11,7 @@ mod locks;
 mod memory;
 mod pools;
 mod states;
+mod trust_rules;
 mod values;
 mod world;
 
