@@ -10,6 +10,7 @@ mod operator;
 mod question;
 pub mod redis;
 mod store;
+mod tokens;
 mod waiters;
 mod watchers;
 mod workload;

@@ -7,7 +7,7 @@ use evermind_raft::node::Clocks;
 use tokio::time::Instant;
 
 /// The date at which every simulation begins, in ms since 1970. It is fixed, so that traces repeat.
-const EPOCH_MS: u64 = 1_800_000_000_000;
+pub const EPOCH_MS: u64 = 1_800_000_000_000;
 
 /// Returns the date `s` seconds after the start of the simulation, for less than an hour.
 pub fn date(s: u64) -> String {

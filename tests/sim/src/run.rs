@@ -65,6 +65,9 @@ const INSPECTED_DIGIT: u64 = 9;
 const REDIS_EVERY: u64 = 5;
 const REDIS_FROM: u64 = 15;
 const REDIS_CLIENTS: u64 = 4;
+/// In every n-th seed from this seed on, the operator issues trust rules, and tenants send tokens.
+const TOKENS_EVERY: u64 = 2;
+const TOKENS_FROM: u64 = 12;
 /// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
 /// Latency is checked only while there is no fault.
 const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
@@ -108,6 +111,7 @@ impl Report {
         let (lines, digest) = world.trace.digest();
         let mut reached = std::mem::take(&mut outcome.verdict.reached);
         reached.extend(world.clients.batches.reached());
+        reached.extend(world.clients.issued.reached());
         let terms = world.places.keys().filter_map(|id| world.node(*id));
         Self {
             seed,
@@ -154,6 +158,9 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
     let layout = Layout::draw(&rng.named("layout"));
     let mut world = World::with_layout(&rng, trace.clone(), layout);
     world.has_redis = seed >= REDIS_FROM && seed.is_multiple_of(REDIS_EVERY);
+    if seed >= TOKENS_FROM && seed.is_multiple_of(TOKENS_EVERY) {
+        world.clients.issued.enable_trust_rules();
+    }
     world.start_initial_members();
     world.start_clients(rng.named("how many").between(2, 8));
     let chaos = Chaos::new(rng.named("chaos"), layout);

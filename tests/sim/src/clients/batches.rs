@@ -18,6 +18,7 @@ use self::malformed::Malformed;
 use self::transport::Member;
 use super::exchange::Exchange;
 use super::question::Question;
+use super::tokens::Rule;
 use crate::net::HostId;
 use crate::rng::Rng;
 
@@ -115,7 +116,7 @@ impl Exchange<'_> {
             Member::new(operation, question.prefers_async, within)
         };
         let (members, results): (_, Vec<_>) = questions.iter().map(member).unzip();
-        let api_key = clients.issued.api_key_of(false);
+        let api_key = clients.issued.api_key_of(false, clients.now());
         self.send_batch(node, &api_key.secret, members).await;
         let mut replies = Vec::new();
         for (question, result) in questions.iter_mut().zip(results) {
@@ -139,7 +140,8 @@ impl Exchange<'_> {
         let Some(operation) = question.batch_operation(&clients.numbering) else {
             return Some(self.ask(node, question, within).await);
         };
-        let api_key = clients.issued.api_key_of(question.tenant);
+        let api_key = clients.issued.api_key_of(question.tenant, clients.now());
+        question.subject = api_key.rule.as_ref().map(Rule::subject);
         let (member, result) = Member::new(operation, question.prefers_async, within);
         if batches.join(&api_key.secret, member) {
             sleep(Duration::from_millis(batches.rng.between(1, GATHER_MS_MAX))).await;

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::Clients;
 use super::operator::ApiKey;
 use super::question::Question;
+use super::tokens::Rule;
 use crate::net::{CLIENTS, HostId};
 use crate::node::HTTP_PORT;
 use crate::trace;
@@ -181,7 +182,9 @@ impl<'a> Exchange<'a> {
         question: &mut Question,
         within: Duration,
     ) -> Reply {
-        let api_key = self.clients.issued.api_key_of(question.tenant);
+        let clients = self.clients;
+        let api_key = clients.issued.api_key_of(question.tenant, clients.now());
+        question.subject = api_key.rule.as_ref().map(Rule::subject);
         let request = question.request(&api_key.secret, &self.clients.numbering);
         let (response, sent) = self.exchange(node, request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {
@@ -251,6 +254,9 @@ impl<'a> Exchange<'a> {
         }
         if question.server_uuid && matches!(record.reply, Reply::Granted { .. }) {
             self.name_earlier(&record);
+        }
+        if api_key.rule.is_some() {
+            self.clients.issued.count_token(&record);
         }
         self.clients.recorder.record(record);
         answer.reply

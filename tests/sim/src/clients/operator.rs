@@ -1,17 +1,21 @@
 //! The operator: issues, updates and revokes a licence and its API key while clients use them.
 
 mod interventions;
+mod trust_rules;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use evermind_checker::history::{Moment, Record, Reply};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use self::trust_rules::token_end_s;
 use super::Clients;
 use super::exchange::Exchange;
+use super::tokens::Rule;
 use super::workload::SHARED_KEYS;
 use crate::node::{ADMIN_TOKEN, API_KEY, IDENTITY};
 use crate::rng::Rng;
@@ -34,6 +38,9 @@ struct Present {
     licence: Option<Licence>,
     /// The newest API key, which may be deleted by now.
     api_key: Option<ApiKey>,
+    /// True if most API keys get a trust rule in place of a secret.
+    has_trust_rules: bool,
+    reached: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -46,8 +53,12 @@ struct Licence {
 #[derive(Debug, Clone)]
 pub(super) struct ApiKey {
     pub(super) id: String,
+    /// The secret, or a token of the rule.
     pub(super) secret: String,
     pub(super) prefix: String,
+    /// The fields of the request that set the key's restrictions.
+    terms: Value,
+    pub(super) rule: Option<Rule>,
 }
 
 pub(super) fn identity(tenant: bool) -> &'static str {
@@ -63,16 +74,47 @@ impl Issued {
         self.now().api_key.is_some()
     }
 
+    /// Makes the operator issue trust rules as well as secrets.
+    pub fn enable_trust_rules(&self) {
+        self.now().has_trust_rules = true;
+    }
+
+    /// The coverage counters of tokens.
+    pub fn reached(&self) -> BTreeMap<String, u64> {
+        self.now().reached.clone()
+    }
+
+    /// Counts the outcome of a request with a token.
+    pub(super) fn count_token(&self, record: &Record) {
+        let is_late = record.returned.0 / 1_000_000_000 >= token_end_s(record.invoked);
+        let name = match record.reply {
+            Reply::Granted { .. } if is_late => "token expired before its grant",
+            Reply::Granted { .. } if record.details.is_batched => "token in a batch",
+            Reply::Granted { .. } => "token grant",
+            Reply::Refused { status: 401, .. } if record.log_index.is_some() => {
+                "token refused by a log entry"
+            }
+            _ => return,
+        };
+        *self.now().reached.entry(name.to_owned()).or_default() += 1;
+    }
+
     /// The configured API key, or the newest one of the tenants, which may be invalid by now.
-    pub(super) fn api_key_of(&self, tenant: bool) -> ApiKey {
+    pub(super) fn api_key_of(&self, tenant: bool, now: Moment) -> ApiKey {
         if tenant {
             let newest = self.now().api_key.clone();
-            return newest.expect("tenants wait for their first API key");
+            let mut newest = newest.expect("tenants wait for their first API key");
+            if let Some(rule) = &newest.rule {
+                newest.secret = rule.token(token_end_s(now));
+            }
+            return newest;
         }
         ApiKey {
             id: "key_1".to_owned(),
             secret: API_KEY.to_owned(),
             prefix: String::new(),
+            terms: Value::Null,
+            rule: None,
         }
     }
 }
@@ -93,6 +135,7 @@ pub(super) struct Operator<'a> {
     rng: Rng,
     /// The last fencing token that it has seen of each lock.
     seen: BTreeMap<String, u64>,
+    rules_made: u64,
 }
 
 impl<'a> Operator<'a> {
@@ -102,6 +145,7 @@ impl<'a> Operator<'a> {
             exchange: Exchange::new(clients, number),
             rng,
             seen: BTreeMap::new(),
+            rules_made: 0,
         }
     }
 
@@ -119,8 +163,13 @@ impl<'a> Operator<'a> {
             self.make_key(licence).await;
             return;
         };
+        if let Some(rule) = &api_key.rule
+            && self.use_rule(&licence, &api_key, rule).await
+        {
+            return;
+        }
         match self.rng.between(0, 7) {
-            0..=1 => {
+            0..=1 if api_key.rule.is_none() => {
                 let body = json!({"licenceKey": licence.secret, "apiKey": api_key.secret});
                 self.call(Method::DELETE, "/api-key", Some(&body)).await;
                 if self.rng.chance(300) {
@@ -130,7 +179,7 @@ impl<'a> Operator<'a> {
                 // The waits under the deleted key end before there is another one.
                 self.make_key(licence).await;
             }
-            2 => {
+            0..=2 => {
                 let path = format!("/admin/licences/{}/keys/{}", licence.id, api_key.id);
                 self.call(Method::DELETE, &path, None).await;
                 self.make_key(licence).await;
@@ -201,23 +250,46 @@ impl<'a> Operator<'a> {
         crate::clock::date(s)
     }
 
-    async fn make_key(&mut self, mut licence: Licence) {
-        let (path, mut body) = if self.rng.chance(250) {
-            (format!("/admin/licences/{}/keys", licence.id), json!({}))
-        } else {
-            ("/api-key".to_owned(), json!({"licenceKey": licence.secret}))
+    async fn make_key(&mut self, licence: Licence) {
+        let is_issued = self.rng.chance(250);
+        let terms = match self.rng.between(0, 5) {
+            0 => json!({"prefix": "shared-1"}),
+            1 => json!({"permissions": ["read"]}),
+            2 => json!({"expires": self.date_in(1, 8)}),
+            3 => json!({"permissions": ["acquire", "read", "hold"]}),
+            _ => json!({}),
         };
-        match self.rng.between(0, 5) {
-            0 => body["prefix"] = json!("shared-1"),
-            1 => body["permissions"] = json!(["read"]),
-            2 => body["expires"] = json!(self.date_in(1, 8)),
-            3 => body["permissions"] = json!(["acquire", "read", "hold"]),
-            _ => {}
+        let has_trust_rules = self.clients.issued.now().has_trust_rules;
+        // A cluster that is not upgraded yet refuses a rule.
+        if has_trust_rules
+            && self.rng.chance(800)
+            && let Some(api_key) = self.make_rule(&licence, &terms).await
+        {
+            self.publish(licence, Some(api_key));
+            return;
         }
+        let mut body = terms.clone();
+        let path = if is_issued {
+            format!("/admin/licences/{}/keys", licence.id)
+        } else {
+            body["licenceKey"] = json!(licence.secret);
+            "/api-key".to_owned()
+        };
         let made = self.call(Method::POST, &path, Some(&body)).await;
         let made = text(made.as_ref(), "id").zip(text(made.as_ref(), "apiKey"));
-        let prefix = body["prefix"].as_str().unwrap_or_default().to_owned();
-        licence.api_key = made.map(|(id, secret)| ApiKey { id, secret, prefix });
+        let api_key = made.map(|(id, secret)| ApiKey {
+            id,
+            secret,
+            prefix: text(Some(&terms), "prefix").unwrap_or_default(),
+            terms,
+            rule: None,
+        });
+        self.publish(licence, api_key);
+    }
+
+    /// Hands a new API key to the tenants.
+    fn publish(&self, mut licence: Licence, api_key: Option<ApiKey>) {
+        licence.api_key = api_key;
         let mut issued = self.clients.issued.now();
         if let Some(api_key) = &licence.api_key {
             issued.api_key = Some(api_key.clone());

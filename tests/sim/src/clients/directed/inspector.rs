@@ -110,7 +110,7 @@ impl Inspector<'_> {
             let (at, scope) = self.rng.pick(&[(0, ""), (1, SCOPE)]);
             (cycles::IDENTITY, scope.to_owned(), self.secrets[at].clone())
         } else if self.clients.issued.has_api_key() && self.rng.chance(400) {
-            let key = self.clients.issued.api_key_of(true);
+            let key = self.clients.issued.api_key_of(true, self.clients.now());
             (TENANT, key.prefix, key.secret)
         } else {
             (IDENTITY, String::new(), API_KEY.to_owned())

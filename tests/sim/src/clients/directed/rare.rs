@@ -1,5 +1,7 @@
 //! Provokes the actions and refusals that random clients reach in too few seeds.
 
+mod trust_rules;
+
 use evermind_lock::limits::ATTACHMENTS_PER_WAITER_MAX;
 use http::Method;
 use serde_json::{Value, json};
@@ -84,6 +86,7 @@ pub async fn refusals(clients: Clients) {
     api_keys(&caller, &licence_key).await;
     quota(&clients).await;
     logout(&caller).await;
+    trust_rules::run(&clients).await;
 }
 
 /// Logs in to the console, and out at any node.
