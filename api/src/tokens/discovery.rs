@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,9 +42,7 @@ pub(crate) async fn fetch(
     limit: Duration,
 ) -> Result<KeySet, String> {
     let fetching = async {
-        let tls = tls(ca.map(str::to_owned))
-            .await
-            .map_err(|error| causes(&*error))?;
+        let tls = tls(ca).await.map_err(|error| causes(&*error))?;
         let base = issuer.trim_end_matches('/');
         let url = format!("{base}/.well-known/openid-configuration");
         let document: Document = serde_json::from_slice(&get(&url, &tls).await?)
@@ -84,20 +82,23 @@ pub(crate) fn roots(pem: &str) -> Option<RootCertStore> {
     (!roots.is_empty()).then_some(roots)
 }
 
-/// Runs on another thread, because it reads the files of the trust store.
-async fn tls(ca: Option<String>) -> Result<ClientConfig, AnyError> {
-    let configure = move || {
-        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?;
-        let tls = match ca {
-            Some(ca) => tls.with_root_certificates(roots(&ca).ok_or("the CA is invalid")?),
-            // With an empty trust store, a TLS connection reports an unknown issuer.
-            None => (tls.clone().with_native_roots())
-                .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty())),
-        };
-        Ok(tls.with_no_client_auth())
+/// The trust store is read only once, because it has hundreds of files, and a forged token can
+/// cause a fetch. Another thread reads it.
+async fn tls(ca: Option<&str>) -> Result<ClientConfig, AnyError> {
+    static SYSTEM: OnceLock<ClientConfig> = OnceLock::new();
+    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    if let Some(ca) = ca {
+        let roots = roots(ca).ok_or("the CA is invalid")?;
+        return Ok(tls.with_root_certificates(roots).with_no_client_auth());
+    }
+    let read = move || {
+        // With an empty trust store, a TLS connection reports an unknown issuer.
+        (tls.clone().with_native_roots())
+            .unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty()))
+            .with_no_client_auth()
     };
-    spawn_blocking(configure).await?
+    Ok(spawn_blocking(|| SYSTEM.get_or_init(read).clone()).await?)
 }
 
 async fn get(url: &str, tls: &ClientConfig) -> Result<Bytes, String> {
