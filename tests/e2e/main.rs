@@ -18,3 +18,4 @@ mod load;
 mod locks;
 mod redis;
 mod releases;
+mod tokens;

@@ -1,0 +1,171 @@
+//! The end of a token or of its rule.
+
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use super::SOON;
+use super::issuer::Issuer;
+use super::key::Key;
+use super::team::{LEEWAY_S, Team, assert_problem, now_s, try_lock};
+use crate::harness::client::Client;
+use crate::harness::cluster::NODES;
+use crate::harness::http::{Answer, Connection, Request};
+use crate::harness::redis::Reply;
+use crate::harness::waiter::Waiter;
+use crate::harness::{TestCluster, until};
+
+/// Long enough for a few requests on a busy machine.
+const LIFETIME_S: u64 = 6;
+
+/// Returns a token that expires soon, and the Unix time until which nodes accept it.
+fn short_token(team: &Team<'_>) -> (String, u64) {
+    // No node has to fetch keys during the short token's life.
+    team.accepts(&team.token());
+    let end_s = now_s() + LIFETIME_S;
+    (team.token_with(&json!({ "exp": end_s - LEEWAY_S })), end_s)
+}
+
+/// An open event stream.
+struct Stream(Connection, Answer);
+
+impl Stream {
+    fn open(client: &Client) -> Self {
+        let mut connection = Connection::open(client.address).unwrap();
+        let request = Request::get("/v1/events?key=quiet").bearer(&client.api_key);
+        connection.send(&request.bytes()).unwrap();
+        let head = connection.receive_head(Instant::now() + SOON).unwrap();
+        assert_eq!(head.status, 200, "{head}");
+        Self(connection, head)
+    }
+
+    /// Waits for the end of the stream, and returns the type and status of its last line.
+    fn end(mut self) -> Value {
+        let whole = self.0.receive_rest(self.1, Instant::now() + SOON);
+        let text = String::from_utf8(whole.expect("the stream ends").body).unwrap();
+        let last: Value = text.lines().last().unwrap().parse().unwrap();
+        json!([last["type"], last["status"]])
+    }
+}
+
+pub(super) fn streams_and_connections_end_with_their_token(cluster: &TestCluster) {
+    let team = Team::trusted(cluster);
+    let (token, end_s) = short_token(&team);
+    let client = cluster.client_with(2, &token);
+    let stream = Stream::open(&client);
+    let poll = Request::get("/v1/events?key=quiet&wait=60000").bearer(&token);
+    let poll = Waiter::send_request(&client, &poll);
+    let mut renewed = cluster.redis_with(3, &token);
+    let mut idle = cluster.redis_with(3, &token);
+    assert_eq!(renewed.call(&format!("AUTH {}", team.token())), Reply::ok());
+
+    let ends: [Box<dyn FnOnce() + Send>; 3] = [
+        Box::new(|| assert_eq!(stream.end(), json!(["error", 401]))),
+        Box::new(|| assert_problem(&poll.answer(), 401, "unauthorized", "")),
+        Box::new(|| {
+            while let Ok(reply) = idle.receive() {
+                assert!(reply.code().is_some(), "{reply:?}");
+            }
+            assert!(idle.is_over());
+        }),
+    ];
+    std::thread::scope(|scope| {
+        for end in ends {
+            scope.spawn(move || {
+                end();
+                // A stream's `progress` after 15 s would be too late to notice the expiry.
+                assert!((end_s..end_s + 6).contains(&now_s()), "{end_s} {}", now_s());
+            });
+        }
+    });
+    team.refuses(&token, "`exp`");
+    assert_eq!(renewed.call("SET k v NX PX 1000"), Reply::ok());
+}
+
+pub(super) fn a_wait_and_a_lock_outlive_their_token(cluster: &TestCluster) {
+    let team = Team::trusted(cluster);
+    let fresh = cluster.client_with(1, &team.token());
+    let short = cluster.client_with(2, &short_token(&team).0);
+    let held = short.take("k", "holder", 600_000).token();
+    let waiter = Waiter::join(&short, "k", "waiter", 1);
+    until("the token has expired", SOON, || {
+        (short.get("/v1/locks/k").status == 401).then_some(())
+    });
+    assert_problem(&short.release("k", "holder"), 401, "unauthorized", "`exp`");
+    assert_eq!(fresh.waiting("k"), Some(1));
+    assert_eq!(fresh.extend("k", "holder", 1_000).token(), held);
+    assert_eq!(fresh.release("k", "holder").status, 200);
+    assert!(waiter.answer().token() > held);
+    assert_eq!(fresh.release("k", "waiter").status, 200);
+}
+
+/// Uses `secret` in every way, deletes its API key, and describes the effects.
+fn effects_of_deletion(team: &Team<'_>, secret: &str) -> Value {
+    let cluster = team.cluster;
+    let other = cluster.client_with(1, &cluster.make_key(1, &team.licence));
+    let client = cluster.client_with(2, secret);
+    other.take("busy", "other", 600_000);
+    client.take("held", "u", 600_000);
+    let session = client.post("/v1/sessions", &json!({ "ttl": 600_000 }));
+    let session = json!({ "session": session.text("id") });
+    client.acquire(&json!({ "key": "in-session", "session": session["session"] }));
+    let waiter = Waiter::join(&client, "busy", "waiter", 1);
+    let stream = Stream::open(&client);
+    let mut redis = cluster.redis_with(3, secret);
+
+    team.delete(&other.get("/v1/locks/held").text("apiKey"));
+
+    let outcome = |answer: Answer| format!("{} {}", answer.status, answer.code());
+    json!({
+        "acquire": NODES.map(|node| outcome(try_lock(&cluster.client_with(node, secret)))),
+        "read": NODES.map(|node| outcome(cluster.client_with(node, secret).get("/v1/locks/held"))),
+        "extend": outcome(client.extend("held", "u", 1_000)),
+        "release": outcome(client.release("held", "u")),
+        "keep-alive": outcome(client.post("/v1/sessions/keepalive", &session)),
+        "wait": outcome(waiter.answer()),
+        "queue": other.waiting("busy"),
+        "stream": stream.end(),
+        "redis": redis.call("DEL held").code(),
+        "lock": other.get("/v1/locks/held").status,
+        "lock in session": other.get("/v1/locks/in-session").status,
+        "keep-alive by another key": other.post("/v1/sessions/keepalive", &session).status,
+        "release by another key": other.release("held", "u").status,
+    })
+}
+
+pub(super) fn deleting_a_rule_equals_deleting_a_key(cluster: &TestCluster) {
+    let [first, second] = [(); 2].map(|()| Team::trusted(cluster));
+    let of_key = effects_of_deletion(&first, &cluster.make_key(1, &first.licence));
+    let of_rule = effects_of_deletion(&second, &second.token());
+    assert_eq!(of_rule, of_key);
+    for effect in ["extend", "wait"] {
+        assert_eq!(of_rule[effect], "401 unauthorized", "{of_rule}");
+    }
+}
+
+pub(super) fn a_rule_is_replaced(cluster: &TestCluster) {
+    let team = Team::new(cluster, Issuer::start());
+    let inline = |key: &Key| json!({ "jwks": json!({ "keys": [key.jwk()] }).to_string() });
+    let id = team.trust(&inline(&team.key), &json!({}));
+    let old = cluster.client_with(2, &team.token());
+    old.take("k", "holder", 600_000);
+    let waiter = Waiter::join(&old, "k", "waiter", 1);
+
+    // New keys keep the API key and its waits. The new key has the old key's id.
+    let key = Key::new("k1", "ES256");
+    assert_eq!(team.trust(&inline(&key), &json!({ "replaces": id })), id);
+    let new = cluster.client_with(2, &key.sign(&team.claims(&json!({}))));
+    team.accepts(&new.api_key);
+    team.refuses(&old.api_key, "signature");
+    assert_eq!(new.release("k", "holder").status, 200);
+    assert_eq!(waiter.answer().status, 200);
+    assert_eq!(team.issuer.connections(), 0, "inline keys need no issuer");
+
+    // New conditions delete the API key.
+    let waiter = Waiter::join(&new, "k", "second", 1);
+    let replaces = json!({ "replaces": id });
+    assert_ne!(team.trust(&json!({ "subject": "next" }), &replaces), id);
+    assert_problem(&waiter.answer(), 401, "unauthorized", "");
+    team.accepts(&team.token_with(&json!({ "sub": "next" })));
+    team.refuses(&team.token(), "`sub`");
+}
