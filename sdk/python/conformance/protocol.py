@@ -6,6 +6,7 @@ import math
 import os
 import threading
 import traceback
+from pathlib import Path
 from typing import Any, TypeAlias
 
 import evermind
@@ -100,9 +101,10 @@ def settings(command: Command) -> dict[str, Any]:
         write(command["id"], "telemetry", event=event.type, **fields)
         raise RoutineError
 
+    token_file = command.get("tokenFile")
     options = {
         "endpoints": command.get("endpoints"),
-        "api_key": command.get("apiKey"),
+        "api_key": Path(token_file).read_text if token_file else command.get("apiKey"),
         "timeout": seconds(command, "timeout"),
         "prefix": command.get("prefix"),
         "check_reentry": command.get("reentryCheck"),

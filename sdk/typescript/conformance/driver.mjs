@@ -1,6 +1,7 @@
 // The SDK's driver for the conformance suite. tests/conformance/README.md defines the protocol.
 import { AsyncResource } from 'node:async_hooks';
 import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 
 import { Evermind, createApiKey } from '@evermind-sh/sdk';
@@ -58,7 +59,7 @@ function scoped({ id, fail }, call) {
 }
 
 const OPERATIONS = {
-  connect({ id, endpoints, apiKey, timeout, prefix, telemetry, traceparent, asyncRelease }) {
+  connect({ id, endpoints, apiKey, tokenFile, timeout, prefix, telemetry, traceparent, asyncRelease }) {
     const onEvent = ({ type, key, waited, outcome }) => {
       const event = type === 'lost' ? 'loss' : type;
       write({ id, type: 'telemetry', event, key, waited, granted: outcome === 'granted' });
@@ -67,7 +68,7 @@ const OPERATIONS = {
     connection = { endpoint: endpoints, timeout };
     evermind = new Evermind({
       ...connection,
-      apiKey,
+      apiKey: tokenFile ? () => readFile(tokenFile, 'utf8') : apiKey,
       prefix,
       asyncRelease,
       onEvent: telemetry ? onEvent : undefined,
