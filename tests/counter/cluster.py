@@ -23,7 +23,7 @@ def clean_environment(directory):
 
 
 class Cluster:
-    def __init__(self, stack, nodes=3):
+    def __init__(self, stack, nodes=3, variables=()):
         self.kills = 0
         self._stack = stack
         directory = tempfile.mkdtemp(prefix="evermind-cluster-")
@@ -36,11 +36,12 @@ class Cluster:
                 shutil.rmtree(directory)
 
         clean = clean_environment(directory)
-        self._options = {"env": clean, "stderr": stack.enter_context(open(f"{directory}/stderr.log", "ab"))}
+        log = stack.enter_context(open(f"{directory}/stderr.log", "ab"))
+        self._options = {"env": {**clean, **dict(variables)}, "stderr": log}
         binary = os.environ.get("EVERMIND_BIN", "evermind")
         command = [binary, "dev", "--port", "0", "--nodes", str(nodes), "--json", "--data-dir", f"{directory}/data"]
         dev = json.loads(read_line("evermind dev", start(stack, command, signal.SIGTERM, **self._options)))
-        self._nodes, self._key = dev["nodes"], dev["apiKey"]
+        self._nodes, self._key, self._admin_token = dev["nodes"], dev["apiKey"], dev["adminToken"]
         self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         self.environment = {**clean, "EVERMIND_API_KEY": self._key, "EVERMIND_BASE_URL": ",".join(dev["endpoints"])}
         self.environment["EVERMIND_REDIS_URL"] = dev["redisUrl"]
