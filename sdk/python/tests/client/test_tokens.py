@@ -139,20 +139,35 @@ def test_calls_are_a_second_apart(node: Node, monkeypatch: pytest.MonkeyPatch) -
     ids=["raises", "lines", "none"],
 )
 def test_a_failure_is_the_cause(node: Node, kind: Any, result: object) -> None:
-    client = kind(node.url, api_key=Mock(side_effect=[result, "key"]), timeout=PATIENCE)
+    provider = Mock(side_effect=itertools.repeat(result))
+    client = kind(node.url, api_key=provider, timeout=0.3)
 
     async def main() -> None:
-        with pytest.raises(Unauthorized, match="provider") as caught:
-            await call(client.release, "k", "u")
+        # On a busy machine, the first time limit may pass before the provider returns.
+        while True:
+            has_failed, start = provider.call_count > 1, now()
+            with pytest.raises(Unauthorized, match="provider") as caught:
+                await call(client.release, "k", "u")
+            assert now() - start >= 0.3
+            if has_failed:
+                break
         assert isinstance(
             caught.value.__cause__, OSError if isinstance(result, OSError) else ValueError
         )
         assert "eyJ" not in str(caught.value)
-        await call(client.release, "k", "u")
         await close(client)
 
     asyncio.run(main())
-    assert set(node.tokens) == {"key"}
+    assert not node.tokens
+
+
+def test_a_wait_outlasts_failures_at_first_and_after_a_401(node: Node) -> None:
+    node.refuses = lambda token: token == "old"
+    provider = Mock(side_effect=[OSError(), "old", *[OSError()] * 5, "new"])
+    client = Client(node.url, api_key=provider, timeout=PATIENCE)
+    with client, client.lock("k", wait=PATIENCE):
+        assert node.tokens[0] == "old"
+        assert node.tokens[-1] == "new"
 
 
 def test_an_async_provider_that_hangs_is_cancelled(

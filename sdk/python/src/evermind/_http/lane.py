@@ -96,6 +96,7 @@ class Lane:
         if not self._node.address:
             self._node.resolver.refresh()
             return
+        tokenless: list[Attempt] = []
         # The queues take turns, so that none starves.
         while kind := next(filter(self._admit, self._queues), None):
             queue = self._queues[kind] = self._queues.pop(kind)
@@ -103,18 +104,27 @@ class Lane:
             attempts = [next(iter(queue))] if is_single else wire.fill_batch(queue)
             for attempt in attempts:
                 del queue[attempt]
-            if attempts := list(filter(self._check_token, attempts)):
+            if attempts := [each for each in attempts if self._check_token(each, tokenless)]:
                 self._send(attempts)
         self._queues = {kind: queue for kind, queue in self._queues.items() if queue}
+        for attempt in tokenless:
+            # The retry budget is charged only once.
+            attempt.needs_token = False
+            self.submit(attempt)
 
-    def _check_token(self, attempt: Attempt) -> bool:
-        """End the call and return `False` if the provider has no token that the call could send."""
+    def _check_token(self, attempt: Attempt, tokenless: list[Attempt]) -> bool:
+        """Return `True` if the call has a token to send.
+
+        Otherwise add it to `tokenless` if the provider has failed, or else end it with its 401.
+        """
         provider, request = self.cluster.provider, attempt.request
         if not provider or provider.token != request.refused_token:
             return True
-        error = provider.error() or request.trouble
-        assert error
-        request.abort(error)
+        if provider.error():
+            tokenless.append(attempt)
+        else:
+            assert request.trouble
+            request.abort(request.trouble)
         return False
 
     def _admit(self, kind: _Kind) -> bool:
