@@ -85,21 +85,26 @@ describe('a token provider', () => {
     expect(seen).toEqual([]);
   });
 
-  test('that throws is the cause of the failure, and is asked again by the next call', async () => {
-    const { evermind, provider, tokens } = provided(() => 'key');
+  test('that throws is asked again until the time limit, and is then the cause of the failure', async () => {
     const cause = new Error(`cannot parse ${jwt(100)}`);
-    provider.mockImplementationOnce(() => {
+    const { evermind, provider, tokens } = provided(() => {
       throw cause;
     });
     const message = 'the token provider has failed: cannot parse [redacted]';
-    expect(await after(0, evermind.lock('k'))).toMatchObject({ name: 'AuthError', message, cause });
+    const call = evermind.cluster();
+    expect(await after(2_900, call)).toBe('pending');
+    expect(provider).toHaveBeenCalledTimes(3);
+    expect(await after(200, call)).toMatchObject({ name: 'AuthError', message, cause });
+    await vi.advanceTimersByTimeAsync(60_000);
+    expect(provider.mock.calls.length).toBeLessThan(6);
+    provider.mockReturnValue('key');
     await after(1_000, evermind.cluster());
     expect(tokens()).toEqual(['key']);
   });
 
   test.for([[''], ['two\r\nlines'], [7]])('cannot send %j', async ([result]) => {
     const { evermind, seen } = provided(() => result as string);
-    expect(await after(0, evermind.cluster())).toMatchObject({ cause: { name: 'TypeError' } });
+    expect(await after(3_100, evermind.cluster())).toMatchObject({ cause: { name: 'TypeError' } });
     expect(seen).toEqual([]);
   });
 });
@@ -155,6 +160,18 @@ describe('after a 401', () => {
     }
     expect(seen.map(tokenOf)).toContain('key4');
     expect(new Set(seen.map(({ headers }) => headers['Evermind-Operation'])).size).toBe(1);
+  });
+
+  test('a wait outlasts a provider that fails, as it does at first', async () => {
+    const down = () => Promise.reject(new Error('down'));
+    const { evermind, provider, refused, tokens } = provided(down);
+    refused.add('old');
+    provider.mockImplementationOnce(down).mockReturnValueOnce('old');
+    const call = evermind.lock('k', { wait: 300_000 });
+    expect(await after(35_000, call)).toBe('pending');
+    provider.mockReturnValue('new');
+    expect(await after(1_100, call)).toMatchObject({ key: 'k' });
+    expect(tokens()).toEqual(['old', 'new']);
   });
 
   test('a watcher resumes after its cursor, even if the provider fails meanwhile', async () => {

@@ -4,7 +4,8 @@ import type { ConnectionOptions } from '../http/options.js';
 /**
  * Returns an API key, or a JWT that matches a trust rule. The client calls it before the first request,
  * after half of a JWT's lifetime, and after a 401, but at most once a second. A call is given up after
- * 30 s. If it fails, the previous token stays in use; without one, requests fail with an `AuthError`.
+ * 30 s. If it fails, the previous token stays in use; without one, a request retries it until its time
+ * limit, and then fails with an `AuthError`.
  */
 export type TokenProvider = () => string | Promise<string>;
 

@@ -13,7 +13,7 @@ const CAPACITY: Record<LaneName, number> = { renewals: 4, releases: 4, calls: 16
 /** A call, as the lane that queues it sees it. */
 export interface QueuedCall extends Passenger {
   readonly isBatchable: boolean;
-  /** Ends the call and returns false if the provider has no token that the call could send. */
+  /** Returns false if the call has no token to send. It ends, unless the provider has failed. */
   checkToken(): boolean;
   /** Returns the endpoints that may get the next request, best first. */
   candidates(): readonly Endpoint[];

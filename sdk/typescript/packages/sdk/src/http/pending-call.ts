@@ -109,7 +109,9 @@ export class PendingCall implements QueuedCall {
   checkToken(): boolean {
     const { apiKey } = this.#route;
     if (!apiKey?.whenReady || apiKey.get() !== this.#refusedToken) return true;
-    this.#giveUp();
+    // The call stays queued, and the lane asks the provider again.
+    if (apiKey.error?.()) this.#route.lanes[this.lane].wake();
+    else this.#giveUp();
     return false;
   }
 
