@@ -31,7 +31,7 @@ use self::held::Holder;
 use crate::clock::{Moment, as_ms};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Problem};
-use crate::hedged_call::HedgedCall;
+use crate::hedged_call::{HedgedCall, token_limit};
 use crate::holder::new_uuid;
 use crate::node_pool::NodePool;
 use crate::prefix::Prefix;
@@ -355,7 +355,8 @@ impl Client {
         limit: Moment,
     ) -> Result<Reply, Error> {
         self.nodes.set_last_error(None);
-        self.nodes.transport.await_token(&call, None, limit).await?;
+        let token_limit = token_limit(queued.as_ref(), limit);
+        self.nodes.await_token(&call, None, token_limit).await?;
         self.seek_region();
         let is_creation = call.creates.is_some();
         if is_creation && self.fails_fast {

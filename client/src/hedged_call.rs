@@ -4,6 +4,7 @@ mod failures;
 mod in_flight;
 mod outcomes;
 mod schedule;
+mod token;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -12,17 +13,18 @@ use evermind_protocol::BatchOp;
 
 use self::failures::Failures;
 use self::in_flight::{InFlight, take_finished};
+pub(crate) use self::token::token_limit;
 use crate::attempt::without_reply;
 use crate::backoff::Backoff;
 use crate::clock::Moment;
 use crate::connect_error::ConnectError;
 use crate::error::Error;
-use crate::node::{Node, Outcome, Progress, Ticket};
+use crate::node::{Node, Progress, Ticket};
 use crate::node_pool::NodePool;
 use crate::operations::Operation;
 use crate::queued_acquire::QueuedAcquire;
 use crate::time_limit;
-use crate::transport::{Call, LaneKind, REFRESH_PAUSE, Reply, TransportError};
+use crate::transport::{Call, LaneKind, Reply, TransportError};
 
 /// A call in progress. Dropping it cancels every request in flight.
 ///
@@ -101,7 +103,9 @@ impl<'a> HedgedCall<'a> {
             tokio::select! {
                 biased;
                 (request, outcome) = poll_fn(|cx| take_finished(&mut self.in_flight, cx)) => {
-                    self.refresh_token(&outcome).await?;
+                    if let Some(reply) = self.refresh_token(&outcome).await? {
+                        return Ok(reply);
+                    }
                     if let Some(reply) = self.on_outcome(&request, outcome)? {
                         return Ok(reply);
                     }
@@ -110,19 +114,6 @@ impl<'a> HedgedCall<'a> {
                 () = route.slowed(), if is_unsent => self.leave_slow_node(),
             }
         }
-    }
-
-    /// Waits for a provider's next token after a 401. The call's other requests stay open.
-    async fn refresh_token(&mut self, outcome: &Outcome) -> Result<(), Error> {
-        if let Outcome::Sent(Ok(reply @ Reply { status: 401, .. })) = outcome
-            && reply.received >= self.refresh_from
-        {
-            let transport = &self.nodes.transport;
-            let refreshed = transport.await_token(&self.call, Some(reply), self.limit);
-            refreshed.await?;
-            self.refresh_from = Moment::now().plus(REFRESH_PAUSE);
-        }
-        Ok(())
     }
 
     /// Gives a write a new sequence number.

@@ -18,7 +18,7 @@ use crate::route::Route;
 use crate::telemetry::Hook;
 use crate::timer::Timer;
 use crate::tls::{Trust, tls_config};
-use crate::transport::{Authorization, Call, Transport};
+use crate::transport::{Authorization, Call, Reply, Transport};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -173,6 +173,18 @@ impl NodePool {
 
     pub(crate) fn last_error(&self) -> Option<String> {
         self.shared.last_error.lock().clone()
+    }
+
+    /// Works like [`Transport::await_token`], and makes the provider's failure the last error.
+    pub(crate) async fn await_token(
+        &self,
+        call: &Call,
+        rejection: Option<&Reply>,
+        limit: Moment,
+    ) -> Result<(), Error> {
+        let report = |error: Option<&Error>| self.set_last_error(error);
+        let transport = &self.transport;
+        transport.await_token(call, rejection, limit, report).await
     }
 
     pub(crate) fn set_last_error(&self, error: Option<&Error>) {

@@ -136,12 +136,13 @@ impl Transport {
         call: &Call,
         rejection: Option<&Reply>,
         limit: Moment,
+        report: impl Fn(Option<&Error>),
     ) -> Result<(), Error> {
         match self.authorization.as_deref() {
             Some(Authorization::Provided(provider)) if call.authorization.is_none() => {
                 let rejected = rejection.and_then(|reply| reply.secrets.authorization.as_ref());
                 // On the heap, to keep the future of every call small.
-                Box::pin(provider.replace(rejected, limit)).await
+                Box::pin(provider.replace(rejected, limit, report)).await
             }
             _ => Ok(()),
         }

@@ -58,8 +58,8 @@ impl Client {
     /// It makes one call at a time, at most one a second, and drops a call after 30 s.
     ///
     /// If `provider` fails, the previous token stays in use. A call that has no token, or whose
-    /// token was rejected, then fails with [`Error::TokenProvider`]. Renewals, watchers and
-    /// candidates try again.
+    /// token was rejected, has it called again until the call's time limit, and then fails with
+    /// [`Error::TokenProvider`].
     ///
     /// ```no_run
     /// # use evermind_client::{Client, Error};

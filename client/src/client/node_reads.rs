@@ -87,7 +87,7 @@ impl Client {
         call.is_for_any_cluster = true;
         let timeout = self.nodes.response_timeout;
         let limit = Moment::now().plus(timeout);
-        self.nodes.transport.await_token(&call, None, limit).await?;
+        self.nodes.await_token(&call, None, limit).await?;
         let outcome = self.nodes.transport.send_direct(endpoint, &call, timeout);
         match classify(outcome.await, endpoint) {
             Attempt::Answered(reply) => Ok(Reply {

@@ -64,13 +64,7 @@ impl HedgedCall<'_> {
         }
         let problem = Problem::parse(reply.status, None, &reply.body);
         if self.call.authorization.is_none() && transport.has_newer_key(&reply) {
-            // If the repetition is rejected too, the acquire needs no clean-up.
-            if let Some(pinned) = &request.ticket.pinned
-                && problem.is_from_node()
-            {
-                pinned.mark_rejected();
-            }
-            self.discount(request);
+            self.discount_rejected(request, &reply);
             self.send(Arc::clone(&request.node), Reason::Repeat);
             return Ok(None);
         }

@@ -38,6 +38,8 @@ struct State {
     due: Option<Moment>,
     /// The start and the outcome of the latest call.
     latest: Option<(Moment, Pending)>,
+    /// The latest failure that a request has seen since the last token.
+    failure: Option<String>,
 }
 
 impl TokenProvider {
@@ -61,21 +63,36 @@ impl TokenProvider {
         (state.header.as_ref() == unusable).then(|| self.call(state))
     }
 
-    /// Waits until `limit` for the outcome of [`TokenProvider::refresh`].
+    /// Repeats [`TokenProvider::refresh`] until a call succeeds, and fails at `limit`. Passes each
+    /// failure to `report`, and `None` once they are over.
     pub(super) async fn replace(
         self: &Arc<Self>,
         unusable: Option<&HeaderValue>,
         limit: Moment,
+        report: impl Fn(Option<&Error>),
     ) -> Result<(), Error> {
-        let Some(mut pending) = self.refresh(unusable) else {
-            return Ok(());
+        let mut has_failed = false;
+        let calls = async {
+            while let Some(mut pending) = self.refresh(unusable) {
+                let outcome = pending.wait_for(Option::is_some).await;
+                let why = match outcome.map(|outcome| outcome.clone()) {
+                    Ok(Some(Err(why))) => why,
+                    Ok(_) => break,
+                    Err(_) => "its task has stopped".to_owned(),
+                };
+                self.state.lock().failure = Some(why.clone());
+                has_failed = true;
+                report(Some(&Error::TokenProvider(why)));
+            }
         };
-        let outcome = match timeout(limit.left(), pending.wait_for(Option::is_some)).await {
-            Ok(Ok(outcome)) => outcome.clone().unwrap_or(Ok(())),
-            Ok(Err(_)) => Err("its task has stopped".to_owned()),
-            Err(_) => Err(TIMED_OUT.to_owned()),
-        };
-        outcome.map_err(Error::TokenProvider)
+        if timeout(limit.left(), calls).await.is_err() {
+            let why = self.state.lock().failure.clone();
+            return Err(Error::TokenProvider(why.unwrap_or(TIMED_OUT.to_owned())));
+        }
+        if has_failed {
+            report(None);
+        }
+        Ok(())
     }
 
     /// Returns the call in progress, or starts one. It has its own task, so that it outlasts a
@@ -104,6 +121,7 @@ impl TokenProvider {
         let header = bearer(token).ok_or_else(|| Error::ApiKey.to_string())?;
         let state = &mut *self.state.lock();
         state.header = Some(header);
+        state.failure = None;
         state.due = jwt::time_left(token).map(|left| Moment::now().plus(left / 2));
         Ok(())
     }

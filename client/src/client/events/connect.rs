@@ -25,7 +25,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 /// endpoint it is sent there again, because a proxy may pass it to another node.
 pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Download>, Error> {
     nodes.check_timeout()?;
-    await_token(nodes, call, None).await;
+    let never = Moment::now().plus(Duration::MAX);
+    nodes.await_token(call, None, never).await?;
     let mut refresh_from = Moment::now();
     let mut requests = JoinSet::new();
     let mut backoff = Backoff::default();
@@ -66,7 +67,7 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
         if let Ok(Err(reply @ Reply { status: 401, .. })) = &outcome
             && reply.received >= refresh_from
         {
-            await_token(nodes, call, Some(reply)).await;
+            nodes.await_token(call, Some(reply), never).await?;
             refresh_from = Moment::now().plus(REFRESH_PAUSE);
         }
         let reply = match outcome {
@@ -104,14 +105,6 @@ pub(super) async fn connect(nodes: &NodePool, call: &Call) -> Result<Option<Down
             let jitter = backoff.next_delay();
             next_at = Instant::now() + retry_after.min(RETRY_AFTER_MAX) + jitter;
         }
-    }
-}
-
-/// Outlasts an outage of the token provider, which is called at most once a second.
-async fn await_token(nodes: &NodePool, call: &Call, rejection: Option<&Reply>) {
-    let never = Moment::now().plus(Duration::MAX);
-    while let Err(error) = nodes.transport.await_token(call, rejection, never).await {
-        nodes.set_last_error(Some(&error));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Credentials that expire: token providers, and JWTs in files.
 
 use std::future::{pending, ready};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::UNIX_EPOCH;
 
 use data_encoding::BASE64URL_NOPAD;
@@ -107,29 +107,61 @@ async fn a_jwt_is_refreshed_in_the_background_and_kept_if_that_fails() {
 
 /// Nothing is sent, so the paused clock skips only the time limits.
 #[tokio::test(start_paused = true)]
-async fn a_provider_that_hangs_panics_or_fails_is_called_again() {
-    let (client, calls) = provided("http://127.0.0.1:1", async |call| match call {
-        0 => pending().await,
-        1 => panic!("a fault of the application"),
-        2 => Ok(" ".to_owned()),
-        _ => Err(format!("refused {}", jwt(60))),
-    });
-    for (timeout_s, expected, count) in [
-        (1, "no token in time", 1),
-        (1, "no token in time", 1),
-        (3_600, "no token in time", 1),
-        (3_600, "its task has stopped", 2),
-        (3_600, "the API key is empty", 3),
-        (3_600, "refused [redacted]", 4),
+async fn a_provider_that_hangs_panics_or_fails_is_called_until_the_time_limit() {
+    for (fault, timeout_s, expected, counts) in [
+        ("hang", 29, "no token in time", 1..2),
+        ("hang", 45, "no token in time", 2..3),
+        ("panic", 5, "its task has stopped", 2..7),
+        ("blank", 5, "the API key is empty", 2..7),
+        ("error", 5, "refused [redacted]", 2..7),
     ] {
-        let client = client.clone().with_timeout(Duration::from_secs(timeout_s));
+        let (client, calls) = provided("http://127.0.0.1:1", move |_| async move {
+            match fault {
+                "hang" => pending().await,
+                "panic" => panic!("a fault of the application"),
+                "blank" => Ok(" ".to_owned()),
+                _ => Err(format!("refused {}", jwt(60))),
+            }
+        });
+        let client = client.with_timeout(Duration::from_secs(timeout_s));
         let error = client.show("k", false).await.unwrap_err();
         assert!(
             matches!(&error, Error::TokenProvider(why) if why.starts_with(expected)),
             "{error}"
         );
-        assert_eq!(calls(), count);
+        assert!(counts.contains(&calls()), "{fault}: {}", calls());
     }
+}
+
+#[tokio::test]
+async fn a_wait_outlasts_a_provider_that_fails_at_first_and_after_a_401() {
+    let node = node().await;
+    let (client, calls) = provided(&node.url, async |call| match call {
+        0 => Err("down".to_owned()),
+        _ => recovering(call - 1).await,
+    });
+    let waiting = request().with_wait(Wait::lasting(Duration::from_mins(1)));
+    client.acquire(&waiting).await.unwrap();
+    assert_eq!((calls(), client.last_error()), (4, None));
+}
+
+#[tokio::test]
+async fn an_earlier_request_gets_its_response_while_the_provider_fails() {
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+    let node = Node::computing(async |seen| {
+        if REQUESTS.fetch_add(1, Ordering::SeqCst) > 0 {
+            return (401, UNAUTHORIZED.to_owned());
+        }
+        until(|| HAS_FAILED.load(Ordering::SeqCst)).await;
+        seen.answer(succeed)
+    })
+    .await;
+    let (client, _) = provided(&node.url, async |call| {
+        HAS_FAILED.store(call > 0, Ordering::SeqCst);
+        recovering(call.min(1)).await
+    });
+    client.release("k", "u").await.unwrap();
 }
 
 #[tokio::test]
