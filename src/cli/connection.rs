@@ -245,7 +245,7 @@ impl Connection {
         let flags = (self.api_key.clone(), self.api_key_file.clone());
         let key = match self
             .key_command()?
-            .map(|command| key_command::run(&command))
+            .map(|command| key_command::run_first(&command))
         {
             Some(key) => Some(key.map_err(Error::TokenProvider).map_err(to_failure)?),
             None => secret::read_or_variable("--api-key", API_KEY, flags, self.nodes.variables()?)?,

@@ -3,6 +3,8 @@
 use std::ffi::CString;
 use std::io::{self, PipeReader, PipeWriter};
 use std::os::fd::AsRawFd as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_client::{Client, Error, Moment};
@@ -19,6 +21,11 @@ pub(super) const API_KEY_COMMAND: &str = "EVERMIND_API_KEY_COMMAND";
 /// Shorter than the client's limit for a token provider, so that two runs never overlap.
 const TIMEOUT: Duration = Duration::from_secs(25);
 const OUTPUT_BYTES_MAX: usize = 32 << 10;
+/// The first run is repeated for only this long, because the command may be mistyped.
+const FIRST_RETRY_FOR: Duration = Duration::from_secs(5);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The shell's exit codes for a program that is not executable, or not found.
+const NOT_STARTED: [&str; 2] = ["exited with code 126", "exited with code 127"];
 
 /// Runs `$1`, and prints its exit code on a last line: `lock run` reaps every child, so a wait
 /// could not get the code. Kills its process group when its stdin closes, as when `evermind` dies.
@@ -28,16 +35,26 @@ sh -c "$1" </dev/null 3<&-
 printf '\n%s' $?"#;
 
 /// Returns the output of `command` without surrounding white space, or the reason for a failure.
-pub(super) fn run(command: &str) -> Result<String, String> {
-    run_within(command, TIMEOUT).map_err(|why| format!("--api-key-command {why}"))
+/// Repeats a command that fails for a few seconds.
+pub(super) fn run_first(command: &str) -> Result<String, String> {
+    let has_failed = AtomicBool::new(false);
+    let until = Moment::now().plus(FIRST_RETRY_FOR);
+    loop {
+        match run(command, &has_failed) {
+            Err(why) if NOT_STARTED.iter().any(|end| why.ends_with(end)) => return Err(why),
+            Err(_) if until.left() > FIRST_RETRY_PAUSE => std::thread::sleep(FIRST_RETRY_PAUSE),
+            outcome => return outcome,
+        }
+    }
 }
 
 /// Returns a client that starts with `key`, the first output of `command`.
 pub(super) fn client(urls: &[String], key: String, command: String) -> Result<Client, Error> {
     let first = Mutex::new(Some(key));
+    let has_failed = Arc::default();
     Client::from_token_provider(urls, move || {
         let key = first.lock().take();
-        let later = run_in_background(command.clone());
+        let later = run_in_background(command.clone(), Arc::clone(&has_failed));
         async move {
             match key {
                 Some(key) => Ok(key),
@@ -48,11 +65,22 @@ pub(super) fn client(urls: &[String], key: String, command: String) -> Result<Cl
 }
 
 /// Works like [`run`], on a thread that does not delay the exit of this process.
-async fn run_in_background(command: String) -> Result<String, String> {
+async fn run_in_background(command: String, has_failed: Arc<AtomicBool>) -> Result<String, String> {
     let (sender, outcome) = oneshot::channel();
-    let thread = std::thread::Builder::new().spawn(move || sender.send(run(&command)));
+    let thread = std::thread::Builder::new().spawn(move || sender.send(run(&command, &has_failed)));
     thread.map_err(|error| format!("cannot start a thread: {error}"))?;
     outcome.await.map_err(|error| error.to_string())?
+}
+
+/// Discards the stderr of a run that follows a failure: an outage would repeat it every second.
+fn run(command: &str, has_failed: &AtomicBool) -> Result<String, String> {
+    let outcome = if has_failed.load(Ordering::SeqCst) {
+        run_within(&format!("exec 2>/dev/null\n{command}"), TIMEOUT)
+    } else {
+        run_within(command, TIMEOUT)
+    };
+    has_failed.store(outcome.is_err(), Ordering::SeqCst);
+    outcome.map_err(|why| format!("--api-key-command {why}"))
 }
 
 fn run_within(command: &str, timeout: Duration) -> Result<String, String> {

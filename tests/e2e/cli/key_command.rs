@@ -112,7 +112,7 @@ fn a_failure_of_the_key_command_is_reported_without_its_output() {
     let ended = run(command, SOON);
     ended.failed(69, "--api-key-command exited with code 3");
     assert!(
-        ended.stderr.contains("no login") && !ended.stderr.contains("secret"),
+        ended.stderr.matches("no login").count() == 1 && !ended.stderr.contains("secret"),
         "{ended:?}"
     );
 
@@ -122,6 +122,22 @@ fn a_failure_of_the_key_command_is_reported_without_its_output() {
         ("EVERMIND_API_KEY_COMMAND", "echo evk"),
     ]);
     run(command, SOON).failed(2, "both EVERMIND_API_KEY and EVERMIND_API_KEY_COMMAND");
+}
+
+#[test]
+fn the_first_run_is_repeated_unless_the_program_is_missing() {
+    let node = Node::new(obliging);
+    for (code, exit, runs) in [(22, 0, 2), (126, 69, 1), (127, 69, 1)] {
+        let directory = tempfile::tempdir().unwrap();
+        let line = "lock acquire k --api-key-command";
+        let mut command = in_directory(directory.path(), &node.url, line);
+        command.arg(format!(
+            "[ -e runs ] && c=0; echo >>runs; echo evk; exit ${{c-{code}}}"
+        ));
+        let ended = run(command, SOON);
+        assert_eq!(ended.status.code(), Some(exit), "{ended:?}");
+        assert_eq!(fs::read(directory.path().join("runs")).unwrap().len(), runs);
+    }
 }
 
 #[test]
