@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::pipe::read_to_end;
+use super::pipe::read_until;
 
 pub(super) const API_KEY_COMMAND: &str = "EVERMIND_API_KEY_COMMAND";
 /// Shorter than the client's limit for a token provider, so that two runs never overlap.
@@ -32,7 +32,9 @@ const NOT_STARTED: [&str; 2] = ["exited with code 126", "exited with code 127"];
 const SCRIPT: &str = r#"exec 3<&0
 { read -r line <&3; kill -s KILL 0; } >/dev/null 2>&1 &
 sh -c "$1" </dev/null 3<&-
-printf '\n%s' $?"#;
+printf '\n%s\004' $?"#;
+/// Ends the script's output. A background process of the command may keep the pipe open.
+const END: u8 = 4;
 
 /// Returns the output of `command` without surrounding white space, or the reason for a failure.
 /// Repeats a command that fails for a few seconds.
@@ -109,7 +111,7 @@ fn output(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
     drop(stdout);
     let mut output = Vec::new();
     let until = Moment::now().plus(timeout);
-    let outcome = read_to_end(&reader, &mut output, OUTPUT_BYTES_MAX, until);
+    let outcome = read_until(&reader, Some(END), &mut output, OUTPUT_BYTES_MAX, until);
     let _ = killpg(group, Signal::SIGKILL);
     // A subreaper, or PID 1 of a container, also inherits the other members of the group.
     while waitpid(Pid::from_raw(-group.as_raw()), None).is_ok() {}
@@ -157,6 +159,7 @@ mod tests {
         for (command, expected) in [
             ("cat; echo ' key '; echo", Ok("key")),
             ("printf key # a comment", Ok("key")),
+            ("sleep 600 & echo key", Ok("key")),
             ("echo key; exit 3", Err("exited with code 3")),
             ("true", Err("printed nothing")),
             ("echo a; echo b", Err("printed several lines")),

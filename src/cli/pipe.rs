@@ -9,7 +9,18 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 /// Appends to `output` until the pipe closes. Fails with `TimedOut` if it is silent at `until`.
 pub(crate) fn read_to_end(
+    reader: &PipeReader,
+    output: &mut Vec<u8>,
+    bytes_max: usize,
+    until: Moment,
+) -> io::Result<()> {
+    read_until(reader, None, output, bytes_max, until)
+}
+
+/// Works like [`read_to_end`], and also stops before the byte `end`.
+pub(super) fn read_until(
     mut reader: &PipeReader,
+    end: Option<u8>,
     output: &mut Vec<u8>,
     bytes_max: usize,
     until: Moment,
@@ -22,10 +33,14 @@ pub(crate) fn read_to_end(
             timeout,
         ) {
             Ok(0) => return Err(io::ErrorKind::TimedOut.into()),
-            Ok(_) => match reader.read(&mut bytes)? {
-                0 => return Ok(()),
-                count => output.extend_from_slice(&bytes[..count]),
-            },
+            Ok(_) => {
+                let count = reader.read(&mut bytes)?;
+                let end_at = bytes[..count].iter().position(|&byte| Some(byte) == end);
+                output.extend_from_slice(&bytes[..end_at.unwrap_or(count)]);
+                if count == 0 || end_at.is_some() {
+                    return Ok(());
+                }
+            }
             Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }
