@@ -65,6 +65,9 @@ pub(crate) fn to_failure(error: Error) -> Failure {
                 "set --admin-token-file, EVERMIND_ADMIN_TOKEN_FILE or EVERMIND_ADMIN_TOKEN to a token that the nodes were started with",
             )
         }
+        Error::Refused(problem) if problem.message.starts_with("the token is refused") => {
+            (REFUSED, TOKEN_REFUSED)
+        }
         Error::Refused(problem) if problem.writer.is_some() => (NOT_HELD, WRITER_WAITS),
         Error::Refused(problem) if problem.reserved.is_some() => {
             (of_code(problem.code).0, RESERVED)
@@ -119,6 +122,8 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 
 /// The hint shown when it is unknown whether an API key or a licence was created.
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
+
+const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of the cluster at --url (EVERMIND_BASE_URL); `evermind licences show ID` lists the trust rules of a licence";
 
 const OLDER_NODE: &str = "the node runs an older release than this command: upgrade the nodes, then run `evermind cluster upgrade`";
 

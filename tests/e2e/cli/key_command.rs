@@ -173,6 +173,15 @@ fn a_session_passes_on_the_source_of_a_jwt_and_sends_no_owner() {
 }
 
 #[test]
+fn the_hint_for_a_refused_jwt_names_the_trust_rules() {
+    let cluster = TestCluster::start_alone();
+    let line = format!("lock list --api-key {JWT}");
+    let ended = run(in_directory(cluster.dir(), &cluster.urls(), &line), SOON);
+    ended.failed(77, "the token is refused");
+    assert!(ended.stderr.contains("licences show ID"), "{ended:?}");
+}
+
+#[test]
 fn the_console_refuses_a_jwt() {
     let line = format!("console --print --api-key {JWT}");
     let command = in_directory(Path::new("/"), "http://127.0.0.1:1", &line);
