@@ -41,7 +41,8 @@ impl Runner {
         runner.arg("--json").args(cases).arg("--").args(driver);
         let output = runner.output().context("starting evermind-conformance")?;
         let outcomes: Vec<Value> = serde_json::from_slice(&output.stdout).with_context(|| {
-            format!("no case ran:\n{}", String::from_utf8_lossy(&output.stderr))
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            format!("the runner gave no results ({}):\n{stderr}", output.status)
         })?;
         let outcomes = outcomes.iter().map(|outcome| {
             let text = |field: &str| outcome[field].as_str().unwrap_or_default().to_owned();
