@@ -50,10 +50,12 @@ impl TryFrom<String> for Pattern {
             return Err(PatternError::InsideName);
         }
         // The kind of a subject, such as `repo:` or `spiffe://`, is the same for all owners.
+        // Bitbucket's subjects have none: they start with the `{uuid}` of a repository.
         let names = head
             .strip_prefix("system:serviceaccount:")
             .or_else(|| Some(head.split_once("://")?.1))
-            .or_else(|| Some(head.split_once(':')?.1))
+            .or_else(|| Some(head.split_once(':')?.1).filter(|_| !head.starts_with('{')))
+            .or_else(|| head.strip_prefix('/'))
             .unwrap_or(head);
         if names.is_empty() || names.starts_with(DELIMITERS) {
             return Err(PatternError::NoOwner);
@@ -131,6 +133,8 @@ mod tests {
             ("a", "ba", false),
             ("a", "A", false),
             ("acme/*", "acme/group/app", true),
+            ("/acme/*", "/acme/admins", true),
+            ("{1de4}:*", "{1de4}:{77aa}", true),
             ("spiffe://acme.org/*", "spiffe://acme.org/db", true),
             ("repo:acme/*", "repo:acme/app:pull_request", true),
             ("repo:acme/*", "repo:acme/", false),
