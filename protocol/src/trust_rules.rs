@@ -23,7 +23,8 @@ pub struct TrustRule {
     /// A pattern for the claim `sub`, up to 512 bytes.
     pub subject: String,
     /// Patterns for up to 8 other claims. A name that starts with `/` is a JSON Pointer (RFC 6901).
-    /// A number or a Boolean is compared as text. An array matches if one of its items does.
+    /// A number or a Boolean is compared as text. An array matches if one of its first 256
+    /// items does.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub claims: BTreeMap<String, String>,
     /// The CA certificates (PEM, up to 16 KiB) that verify the issuer's server, in place of the
@@ -60,8 +61,9 @@ pub struct TrustRuleRequest {
     /// `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Vec<String>>,
-    /// The id of a trust rule of this licence, which is replaced atomically. If only `ca` or `jwks`
-    /// differ, the key keeps its id and its waiting acquires. Otherwise it is deleted.
+    /// The id of a trust rule of this licence, which is replaced atomically. If `expires`, `prefix`
+    /// and `permissions` stay the same, the key keeps its id and its waiting acquires. Otherwise it
+    /// is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
 }
@@ -73,7 +75,7 @@ pub struct TrustRuleRequest {
 pub struct NewTrustRule {
     /// The public id of its API key, for example `key_7`.
     pub id: String,
-    /// The reason why this node could not fetch the issuer's keys. Absent if it has them.
+    /// A likely mistake: this node could not fetch the issuer's keys, or the rule overlaps another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

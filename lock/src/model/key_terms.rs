@@ -80,6 +80,17 @@ impl KeyTerms {
             && *permissions == Permissions::DEFAULT
     }
 
+    /// Returns `true` if the terms differ at most in their names.
+    pub(crate) fn allows_as(&self, other: &Self) -> bool {
+        let Self {
+            name: _,
+            expires_ms,
+            prefix,
+            permissions,
+        } = other;
+        (&self.expires_ms, &self.prefix, &self.permissions) == (expires_ms, prefix, permissions)
+    }
+
     /// Returns `true` if the key has expired at `wall_ms` (ms since 1970).
     pub fn has_expired(&self, wall_ms: u64) -> bool {
         self.expires_ms

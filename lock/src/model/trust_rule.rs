@@ -56,7 +56,8 @@ impl TrustRule {
         bytes <= KEY_SOURCE_BYTES_MAX && self.claims.len() <= CLAIMS_PER_TRUST_RULE_MAX
     }
 
-    pub(crate) fn has_audience_of(&self, other: &Self) -> bool {
+    /// Returns `true` if the rules have the same issuer and audience.
+    pub fn has_audience_of(&self, other: &Self) -> bool {
         self.audience == other.audience && self.issuer == other.issuer
     }
 
@@ -78,10 +79,11 @@ impl TrustRule {
 ///    key source, and no other licence may have a rule with its issuer and audience
 ///    ([`crate::outcome::Refusal::TrustRuleConflict`], with the lowest such key id).
 ///    A rule counts until it is deleted, even if it or its licence has expired.
-/// 5. If it differs from `replaces` at most in its key source, that key gets the new source and keeps
-///    its id. Otherwise a new key is created, and then `replaces` is deleted like any other key.
-///    The new key must fit [`crate::limits::TRUST_RULES_MAX`] and the limits on API keys while the
-///    old one still exists.
+/// 5. Without `replaces`, the new key must fit [`crate::limits::TRUST_RULES_MAX`] and the limits on
+///    API keys. A replacement needs no room, so that a tenant's keys cannot prevent it.
+/// 6. If `terms` differ from the terms of `replaces` at most in the name, that key gets the new rule
+///    and name, and keeps its id and its waits. Otherwise a new key is created, and `replaces` is
+///    deleted like any other key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateTrustRule {
     /// The licence of the key.

@@ -104,6 +104,17 @@ impl Accounts {
         if keys.is_some_and(|keys| keys.len() >= API_KEYS_PER_LICENCE_MAX) {
             return Err(Refusal::LimitReached(Limit::ApiKeysPerLicence));
         }
+        Ok(self.insert_key(licence, hash, terms, wall_ms))
+    }
+
+    /// Adds a key with a new hash, whatever the limits.
+    pub(super) fn insert_key(
+        &mut self,
+        licence: LicenceId,
+        hash: KeyHash,
+        terms: Option<KeyTerms>,
+        wall_ms: u64,
+    ) -> KeyId {
         let id = KeyId(self.next_key);
         self.next_key += 1;
         self.changed_api_keys.insert(hash);
@@ -119,7 +130,7 @@ impl Accounts {
             self.key_terms.insert(id, terms);
             self.changed_key_terms.insert(id);
         }
-        Ok(id)
+        id
     }
 
     /// Deletes an API key. `licence` is the hash of the owning licence's secret. Returns the API

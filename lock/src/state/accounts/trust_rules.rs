@@ -42,11 +42,13 @@ impl Accounts {
             return Err(too_many);
         }
         self.check_conflicts(licence, &rule, replaces)?;
-        let kept = replaces.filter(|id| {
-            self.key_terms.get(id) == Some(&terms) && self.trust_rules[id].has_conditions_of(&rule)
-        });
-        let id = match kept {
-            Some(id) => id,
+        let id = match replaces {
+            Some(old) if (self.key_terms.get(&old)).is_some_and(|old| old.allows_as(&terms)) => {
+                self.key_terms.insert(old, terms);
+                self.changed_key_terms.insert(old);
+                old
+            }
+            Some(_) => self.insert_key(licence, hash, Some(terms), wall_ms),
             None if self.trust_rules.len() >= TRUST_RULES_MAX => return Err(too_many),
             None => self.issue_key(licence, hash, Some(terms), wall_ms)?,
         };

@@ -69,7 +69,7 @@ impl Both {
 }
 
 #[test]
-fn a_cluster_full_of_rules_takes_only_new_signing_keys() {
+fn a_cluster_full_of_rules_takes_only_replacements() {
     let mut both = Both::new(3);
     both.apply(licence(1, None));
     both.apply(licence(2, None));
@@ -79,15 +79,12 @@ fn a_cluster_full_of_rules_takes_only_new_signing_keys() {
     let mut next = rule(1, MAX + 1);
     assert_eq!(both.create(next.clone()), refused(Limit::TrustRules));
     next.replaces = Some(KeyId(2));
-    assert_eq!(both.create(next.clone()), refused(Limit::TrustRules));
     let mut rotation = next.clone();
     rotation.rule = rule(1, 2).rule;
     rotation.rule.keys = KeySource::Inline("new".to_owned());
     assert_eq!(both.create(rotation), created(2));
-    both.apply(Action::DeleteApiKeyById {
-        licence: LicenceId(1),
-        key: KeyId(4),
-    });
+    assert_eq!(both.create(next.clone()), created(2));
+    next.terms.expires_ms = Some(u64::MAX);
     assert_eq!(both.create(next), created(MAX + 1));
     both.compare_records();
 }
@@ -101,8 +98,12 @@ fn a_rule_is_one_of_the_api_keys_of_its_licence() {
         both.apply(configured_key(number));
     }
     let mut replacement = rule(1, MAX + 1);
+    assert_eq!(
+        both.create(replacement.clone()),
+        refused(Limit::ApiKeysPerLicence)
+    );
     replacement.replaces = Some(KeyId(2));
-    assert_eq!(both.create(replacement), refused(Limit::ApiKeysPerLicence));
+    assert_eq!(both.create(replacement), created(2));
     assert_eq!(both.table.trust_rules().len(), 1);
     // Configured keys displace the oldest keys of the built-in licence.
     both.apply(configured_key(MAX + 1));

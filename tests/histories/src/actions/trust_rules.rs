@@ -47,13 +47,14 @@ fn imitate(step: &mut Step<'_>, key: KeyId, create: &mut CreateTrustRule) {
     if step.choices.percent(65) {
         create.replaces = Some(key);
     }
-    match step.choices.within(0..=8) {
+    match step.choices.within(0..=12) {
         0 => create.licence = other.licence,
-        1 => create.terms = other.terms,
         2 => create.rule.issuer = other.rule.issuer,
         3 => create.rule.audience = other.rule.audience,
         4 => create.rule.subject = other.rule.subject,
         5 => create.rule.claims = other.rule.claims,
+        6 => create.terms.name = other.terms.name,
+        1 | 7..=9 => create.terms = other.terms,
         _ => create.rule.keys = other.rule.keys,
     }
 }

@@ -115,6 +115,15 @@ impl Model {
         if self.keys_of(licence).len() >= API_KEYS_PER_LICENCE_MAX {
             return Err(Refusal::LimitReached(Limit::ApiKeysPerLicence));
         }
+        Ok(self.store_key(licence, hash, terms))
+    }
+
+    pub(super) fn store_key(
+        &mut self,
+        licence: LicenceId,
+        hash: KeyHash,
+        terms: Option<KeyTerms>,
+    ) -> KeyId {
         self.keys_made += 1;
         let id = KeyId(self.keys_made);
         let key = ApiKeyRecord {
@@ -128,7 +137,7 @@ impl Model {
         if let Some(terms) = terms {
             self.terms.insert(id, terms);
         }
-        Ok(id)
+        id
     }
 
     pub(in crate::spec) fn delete_key(&mut self, licence: &KeyHash, hash: KeyHash) -> Outcome {

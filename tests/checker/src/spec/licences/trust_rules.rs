@@ -38,25 +38,29 @@ impl Model {
         if let Err(refusal) = self.check_trust_rule(&create, &rule) {
             return no(refusal);
         }
-        // Step 5.
-        if let Some(old) = create.replaces
-            && has_same_tokens(&self.trust_rules[&old], &rule)
-            && self.terms[&old] == create.terms
-        {
-            self.trust_rules.insert(old, rule);
-            return Outcome::ApiKeyCreated(old);
-        }
-        if self.trust_rules.len() >= TRUST_RULES_MAX {
-            return no(Refusal::LimitReached(Limit::TrustRules));
-        }
-        let outcome = self.issue_key(create.licence, create.hash, Some(create.terms));
-        if let Outcome::ApiKeyCreated(key) = outcome {
-            self.trust_rules.insert(key, rule);
-            if let Some(old) = create.replaces {
-                self.delete_key_by_id(create.licence, old);
+        let Some(old) = create.replaces else {
+            // Step 5.
+            if self.trust_rules.len() >= TRUST_RULES_MAX {
+                return no(Refusal::LimitReached(Limit::TrustRules));
             }
-        }
-        outcome
+            let outcome = self.issue_key(create.licence, create.hash, Some(create.terms));
+            if let Outcome::ApiKeyCreated(key) = outcome {
+                self.trust_rules.insert(key, rule);
+            }
+            return outcome;
+        };
+        // Step 6.
+        let mut renamed = self.terms[&old].clone();
+        renamed.name.clone_from(&create.terms.name);
+        let key = if renamed == create.terms {
+            self.terms.insert(old, renamed);
+            old
+        } else {
+            self.delete_key_by_id(create.licence, old);
+            self.store_key(create.licence, create.hash, Some(create.terms))
+        };
+        self.trust_rules.insert(key, rule);
+        Outcome::ApiKeyCreated(key)
     }
 
     fn check_trust_rule(

@@ -67,13 +67,17 @@ pub(super) async fn run(clients: &Clients) {
     }
     let rule = rotation(&admin, &rule, &key).await;
 
-    // A replacement and a deletion both end the waits of the key.
+    // A replacement with other permissions and a deletion both end the waits of the key.
     let wait = || acquire(LOCK, "last", &Value::Null);
     let c = admin.with_token(rule.token(LATE_S));
     c.expect_accepted_everywhere().await;
     let successor = Rule::new(licence, 2);
     let mut new_key = Value::Null;
-    let replace = async { new_key = admin.create_rule(&successor, &key).await };
+    let replace = async {
+        let terms = json!({"replaces": key, "permissions": ["acquire", "read", "force"]});
+        let (path, body) = successor.request(terms);
+        new_key = expect("", admin.post(&path, body).await)["id"].take();
+    };
     expect("unauthorized", c.interrupt(wait(), replace).await);
     // A node that has not applied the change would propose the request, for the log to refuse.
     sleep_ms(QUEUED_MS).await;
