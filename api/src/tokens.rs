@@ -7,24 +7,29 @@ pub(crate) mod discovery;
 mod issuer;
 pub(crate) mod jwt;
 pub(crate) mod key_set;
+mod rejection;
 mod verifier;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::command::KeyHash;
+use evermind_lock::command::{KeyHash, KeyId};
+use evermind_protocol::{BATCH_OPERATIONS_MAX, Code};
 use evermind_raft::api::{Consistency, NodeError};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
+use self::rejection::Rejection;
 pub(crate) use self::verifier::Token;
-use self::verifier::{Rejection, Verifier};
+use self::verifier::Verifier;
 use crate::admission::batches::BatchLimits;
 use crate::backend::{Backend, Clock};
 use crate::contract::problem::Problem;
 
-/// The work of checking one token, in batched operations.
-const CHECK_COST: usize = 64;
+/// The work of checking one token, in batched operations: a whole turn. A P-384 signature, or a token
+/// of the greatest length, takes about as long as a full batch.
+const CHECK_COST: usize = BATCH_OPERATIONS_MAX;
 
 /// The interval at which a node looks for new rules, if no token makes it look.
 pub(crate) const FOLLOW_RULES_EVERY: Duration = Duration::from_secs(5);
@@ -47,14 +52,15 @@ impl Tokens {
         &self,
         backend: &impl Backend,
         turns: &BatchLimits,
+        from: IpAddr,
         text: &[u8],
         hash: KeyHash,
     ) -> Result<Arc<Token>, Problem> {
         let mut has_caught_up = false;
-        let mut has_refreshed = false;
+        let mut has_issuer_responded = None;
         loop {
             // Anyone can send a token, so all of them together get the CPU share of one tenant.
-            turns.start_as_stranger(CHECK_COST).await;
+            turns.start_as_stranger(from, CHECK_COST).await;
             let now_ms = backend.now_ms(Clock::Wall);
             match self.verifier(backend).verify(text, hash, now_ms) {
                 Ok(token) => return Ok(token),
@@ -65,13 +71,44 @@ impl Tokens {
                     read.map_err(not_read)?;
                     has_caught_up = true;
                 }
-                Err(Rejection::UnknownKey(issuer, tried)) if !has_refreshed => {
-                    issuer.refresh(&tried).await?;
-                    has_refreshed = true;
+                Err(Rejection::Unsigned(tried)) if has_issuer_responded.is_none() => {
+                    has_issuer_responded = Some(tried.refresh().await);
+                }
+                Err(Rejection::Unsigned(tried))
+                    if has_issuer_responded == Some(false) && !tried.is_key_known =>
+                {
+                    // The cause would tell a stranger about the node's network.
+                    let detail = "the token's signing key (`kid`) is not known to this node, and fetching the issuer's keys failed; the node's log has the cause";
+                    return Err(Problem::new(Code::NotReady, detail).retry_after(issuer::PAUSE_MIN));
                 }
                 Err(rejection) => return Err(rejection.into()),
             }
         }
+    }
+
+    /// Fails unless the token `text` still acts as the API key `key`. Never waits.
+    pub(crate) fn recheck(
+        &self,
+        backend: &impl Backend,
+        text: &[u8],
+        hash: KeyHash,
+        key: KeyId,
+    ) -> Result<(), Problem> {
+        let verifier = self.verifier(backend);
+        let now_ms = backend.now_ms(Clock::Wall);
+        let verify = || verifier.verify(text, hash, now_ms);
+        match verifier.remembered(&hash).map_or_else(verify, Ok) {
+            Ok(token) if token.key == key => token.lifetime.check(now_ms),
+            Ok(_) => Err(jwt::refused("it now matches another trust rule")),
+            // The rule has just got another CA.
+            Err(Rejection::Unsigned(tried)) if tried.is_incomplete() => Ok(()),
+            Err(rejection) => Err(rejection.into()),
+        }
+    }
+
+    /// Returns the number of rules whose keys could not be fetched at the last attempt.
+    pub(crate) fn failing_rules(&self) -> usize {
+        self.0.lock().failing_rules()
     }
 
     /// Starts to fetch the keys of new issuers, so that they are known before an outage.

@@ -1,5 +1,6 @@
 //! Applies the limits on batches: their start, their operations in progress, and their responses.
 
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use evermind_protocol::BATCH_OPERATIONS_MAX;
 use tokio::task::yield_now;
 
 use super::Purpose;
+use super::rate_limit::network;
 use crate::contract::problem::Problem;
 
 const _: () = assert!(limits::BATCH_STARTS.capacity == BATCH_OPERATIONS_MAX);
@@ -60,8 +62,12 @@ impl BatchLimits {
         while self.start(tenant, count).await.is_err() {}
     }
 
-    /// Like [`Self::wait_to_start`], for a client that is not yet authenticated.
-    pub(crate) async fn start_as_stranger(&self, count: usize) {
+    /// Like [`Self::wait_to_start`], for a client that is not yet authenticated. It first waits
+    /// behind its own address, so that a flood from one address barely delays the others.
+    pub(crate) async fn start_as_stranger(&self, from: IpAddr, count: usize) {
+        let address = format!("_{}", network(from)).replace(['.', ':'], "-");
+        let address = IdentityId::new(&address).expect("an address has at most 45 characters");
+        self.wait_to_start(&address, count).await;
         self.wait_to_start(&STRANGERS, count).await;
     }
 

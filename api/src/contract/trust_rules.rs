@@ -50,11 +50,14 @@ fn pattern(field: &str, text: &str) -> Result<Pattern, Problem> {
 fn key_source(rule: &protocol::TrustRule) -> Result<KeySource, String> {
     let fault = match (&rule.jwks, &rule.ca) {
         (Some(_), Some(_)) => "ca is only for discovery: leave it out, or leave out jwks",
+        // The licence's team can read its rules.
+        (Some(text), None) | (None, Some(text)) if text.contains("PRIVATE KEY") => {
+            "ca and jwks must not contain a private key"
+        }
         (Some(jwks), None) if jwks.len() > KEY_SOURCE_BYTES_MAX => {
             "jwks must have at most 16 KiB: remove white space and the members `x5c`"
         }
         (Some(jwks), None) => match KeySet::parse(jwks.as_bytes()) {
-            Ok(keys) if keys.is_empty() => "jwks has no RSA, EC or Ed25519 key for signatures",
             Ok(_) => return Ok(KeySource::Inline(jwks.clone())),
             Err(fault) => return Err(format!("jwks {fault}")),
         },
@@ -64,8 +67,6 @@ fn key_source(rule: &protocol::TrustRule) -> Result<KeySource, String> {
         (None, Some(ca)) if ca.len() > KEY_SOURCE_BYTES_MAX => {
             "ca must have at most 16 KiB: keep only the CA of the issuer"
         }
-        // The licence's team can read its rules.
-        (None, Some(ca)) if ca.contains("PRIVATE KEY") => "ca contains a private key",
         (None, Some(ca)) if roots(ca).is_none() => "ca must be certificates in PEM format",
         (None, ca) => return Ok(KeySource::Discovery { ca: ca.clone() }),
     };

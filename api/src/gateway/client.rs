@@ -109,7 +109,7 @@ impl<B: Backend> GatewayClient<B> {
             if !is_first {
                 self.state
                     .batches
-                    .start_as_stranger(cost * STRANGER_WEIGHT)
+                    .start_as_stranger(self.address, cost * STRANGER_WEIGHT)
                     .await;
             }
             return Ok(());

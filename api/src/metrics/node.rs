@@ -6,9 +6,9 @@ use evermind_raft::node::NodeMetrics;
 use super::page::Page;
 use super::process;
 use super::table::{
-    ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILURE_TOLERANCE,
-    GRANTS, HAS_LEADER, IS_LEADER, LAST_CONTACT, LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE,
-    REPLICATION_LAG, TERM, VOTERS, WAITERS,
+    ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
+    FAILURE_TOLERANCE, GRANTS, HAS_LEADER, IS_LEADER, LAST_CONTACT, LEADER_CHANGES, LEASES,
+    LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, TERM, VOTERS, WAITERS,
 };
 use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
@@ -27,6 +27,7 @@ pub(crate) async fn page<B: Backend>(state: &AppState<B>) -> Page {
     );
     write_node(&mut page, status.metrics);
     state.http_metrics.write(&mut page);
+    page.count(FAILING_RULES, &[], state.tokens.failing_rules() as u64);
     state.gauges.write(&mut page);
     process::write(&mut page);
     let labels = [

@@ -99,7 +99,7 @@ pub(crate) async fn authenticate_key<B: Backend>(
     purpose: Purpose,
 ) -> Result<Authentication, Problem> {
     // 1. Find the key.
-    let lookup = pin!(identify(state, key));
+    let lookup = pin!(identify(state, key, connection.address));
     let found = poll_or_timeout(state.limits.answer_margin, lookup).await;
     let (caller, token) = match found.unwrap_or_else(|| Err(not_read(NodeError::Unknown))) {
         Ok(found) => found,
@@ -138,6 +138,7 @@ pub(crate) async fn authenticate_key<B: Backend>(
 async fn identify<B: Backend>(
     state: &AppState<B>,
     secret: &[u8],
+    from: IpAddr,
 ) -> Result<(FoundKey, Option<Arc<Token>>), Problem> {
     let hash = hash(secret);
     if is_token(state, secret, &hash) {
@@ -145,7 +146,10 @@ async fn identify<B: Backend>(
         let token = match tokens.remembered(&state.backend, &hash) {
             Some(token) => token,
             // Boxed, so that the future of every request stays small.
-            None => Box::pin(tokens.verify(&state.backend, &state.batches, secret, hash)).await?,
+            None => {
+                let verify = tokens.verify(&state.backend, &state.batches, from, secret, hash);
+                Box::pin(verify).await?
+            }
         };
         if !evermind_lock::mutant!(ExpiredTokenCached) {
             check_token(state, Some(&token))?;

@@ -58,6 +58,8 @@ struct Feed<B> {
     who: Principal,
     /// The hash of the API key or admin token.
     credential: KeyHash,
+    /// The JSON Web Token of the request, if it has one.
+    token: Option<Box<[u8]>>,
     /// The console login, if any. The stream closes when the browser logs out.
     browser: Option<Browser>,
     query: EventsQuery,
@@ -202,13 +204,16 @@ async fn answer<B: Backend>(
     };
     let subscription = Subscription::new(&state.events.log, filter, after);
     let subscription = subscription.map_err(|lost| problem(lost, &cluster))?;
+    let secret = bearer(headers, "key or token")?;
+    let has_token = matches!(&who, Principal::Key(admitted) if admitted.token.is_some());
     let mut feed = Feed {
         known: subscription.position(),
         subscription,
         format,
         state,
         who,
-        credential: hash(bearer(headers, "key or token")?),
+        credential: hash(secret),
+        token: has_token.then(|| secret.into()),
         browser: browser.map(|Extension(browser)| browser),
         query,
         identity,
@@ -272,8 +277,15 @@ impl<B: Backend> Feed<B> {
         }
         match &self.who {
             Principal::Key(admitted) => {
+                let AppState {
+                    tokens, backend, ..
+                } = &*self.state;
+                let key = admitted.caller.id;
                 check_token(&self.state, admitted.token.as_deref())?;
-                check_key(&self.state, admitted.caller.id)
+                check_key(&self.state, key)?;
+                // A rule can be narrowed, and an issuer can withdraw a key.
+                let recheck = |text| tokens.recheck(backend, text, self.credential, key);
+                self.token.as_deref().map_or(Ok(()), recheck)
             }
             Principal::Operator(_) => check_operator(&self.state, &self.credential),
         }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::command::{Action, CreateTrustRule, KeyHash};
+use evermind_lock::command::{Action, CreateTrustRule, KeyHash, KeyId};
 use evermind_lock::outcome::{Outcome, Refusal};
-use evermind_lock::trust_rule::{KeySource, TrustRule};
+use evermind_lock::table::LockTable;
+use evermind_lock::trust_rule::{KeySource, Pattern, TrustRule};
 use evermind_protocol::{IssueApiKeyRequest, NewTrustRule, TrustRuleRequest};
 use http::{Request, Response, StatusCode};
 
@@ -68,6 +69,7 @@ pub(crate) async fn create<B: Backend>(
     let mut hash = KeyHash([0; 32]);
     getrandom::fill(&mut hash.0)?;
     let warning = probe(&rule).await;
+    let warning = warning.or_else(|| state.find_local(|table| overlap(table, &rule, replaces)));
     let action = Action::CreateTrustRule(Box::new(CreateTrustRule {
         licence,
         hash,
@@ -94,10 +96,29 @@ async fn probe(rule: &TrustRule) -> Option<String> {
     let KeySource::Discovery { ca } = &rule.keys else {
         return None;
     };
-    let why = match discovery::fetch(rule.issuer.as_str(), ca.as_deref(), PROBE_TIMEOUT).await {
-        Ok(keys) if keys.is_empty() => "it has no RSA, EC or Ed25519 key for signatures".to_owned(),
-        Ok(_) => return None,
-        Err(why) => why,
-    };
+    let fetched = discovery::fetch(rule.issuer.as_str(), ca.as_deref(), PROBE_TIMEOUT).await;
+    let why = fetched.err()?;
     Some(format!("the issuer's keys could not be fetched: {why}"))
+}
+
+/// Describes another rule that may match the same tokens. Finds only the plain cases, in which one
+/// pattern contains the other.
+fn overlap(table: &LockTable, new: &TrustRule, replaces: Option<KeyId>) -> Option<String> {
+    let overlaps =
+        |a: &Pattern, b: &Pattern| a.matches(&b.to_string()) || b.matches(&a.to_string());
+    let (key, _) = table.trust_rules().iter().find(|(key, old)| {
+        let agrees = |(name, own)| {
+            old.claims
+                .get(name)
+                .is_none_or(|other| overlaps(own, other))
+        };
+        Some(**key) != replaces
+            && old.has_audience_of(new)
+            && overlaps(&old.subject, &new.subject)
+            && new.claims.iter().all(agrees)
+    })?;
+    let key = key_id(*key);
+    Some(format!(
+        "this rule overlaps {key}, and a token that matches both is refused"
+    ))
 }

@@ -55,8 +55,9 @@ pub(crate) async fn fetch(
         }
         let url = document.jwks_uri;
         // A remote issuer must not send the node to a service on its own machine.
-        if !url.starts_with("https:") && issuer.starts_with("https:") {
-            return Err(format!("the `jwks_uri` {url:.256} is not an https URL"));
+        let is_local = |url: &str| url.parse().is_ok_and(|url| is_loopback(&url));
+        if is_local(&url) && !is_local(issuer) {
+            return Err(format!("the `jwks_uri` {url:.256} is a loopback address"));
         }
         KeySet::parse(&get(&url, &tls).await?).map_err(|fault| format!("{url:.256} {fault}"))
     };
@@ -67,10 +68,14 @@ pub(crate) async fn fetch(
 /// Returns `url` if keys may be fetched from it: with TLS, or from this machine.
 pub(crate) fn secure_url(url: &str) -> Option<Uri> {
     let url: Uri = url.parse().ok()?;
-    let host = url.host()?.trim_matches(['[', ']']);
-    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let scheme = url.scheme_str()?;
-    (scheme == "https" || scheme == "http" && is_local).then_some(url)
+    (scheme == "https" || scheme == "http" && is_loopback(&url)).then_some(url)
+}
+
+fn is_loopback(url: &Uri) -> bool {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }
 
 /// Parses CA certificates; `None` if there is none, or one is invalid.

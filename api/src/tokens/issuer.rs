@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use evermind_lock::names::TrustText;
 use evermind_lock::trust_rule::KeySource;
-use evermind_protocol::Code;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::discovery;
 use super::key_set::KeySet;
-use crate::contract::problem::Problem;
 
 /// The interval between fetches, and so the time for which a withdrawn key may still be accepted.
 const FETCH_EVERY: Duration = Duration::from_mins(5);
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// The shortest pause between two fetches. It bounds the requests that forged tokens can cause.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
+pub(super) const PAUSE_MIN: Duration = Duration::from_secs(2);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for which a token with an unknown key waits for a fetch.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -36,7 +34,7 @@ struct Fetched {
     keys: Arc<KeySet>,
     /// The start of the last fetch that ended.
     began: Option<Instant>,
-    error: Option<String>,
+    has_failed: bool,
 }
 
 impl Issuer {
@@ -67,31 +65,28 @@ impl Issuer {
         Arc::clone(&self.fetched.borrow().keys)
     }
 
-    /// Asks for a fetch, and returns `false` if the keys are inline.
-    pub(super) fn want(&self) -> bool {
-        let wanted = self.wanted.as_ref();
-        wanted.inspect(|wanted| wanted.notify_one()).is_some()
+    pub(super) fn has_failed(&self) -> bool {
+        self.fetched.borrow().has_failed
     }
 
-    /// Waits until there are other keys than `tried`, or a new fetch has confirmed them. Fails with
-    /// 503 if the issuer does not respond.
-    pub(super) async fn refresh(mut self, tried: &Arc<KeySet>) -> Result<(), Problem> {
-        let asked = Some(Instant::now());
-        if !self.want() {
-            return Ok(());
-        }
-        let is_done = |last: &Fetched| last.began >= asked || !Arc::ptr_eq(&last.keys, tried);
-        let is_late = timeout(WAIT_MAX, self.fetched.wait_for(is_done))
-            .await
-            .is_err();
-        let why = match &self.fetched.borrow().error {
-            Some(error) => error.clone(),
-            None if is_late => "the issuer is slow to respond".to_owned(),
-            None => return Ok(()),
+    /// Asks for a fetch, and waits until there are other keys than `tried`, or that fetch has ended.
+    /// Returns `false` if the issuer does not respond.
+    ///
+    /// `is_forgery_likely` skips the wait if the keys are only seconds old.
+    pub(super) async fn refresh(mut self, tried: Arc<KeySet>, is_forgery_likely: bool) -> bool {
+        let asked = Instant::now();
+        let Some(wanted) = &self.wanted else {
+            return true;
         };
-        let detail =
-            format!("the token's signing key (`kid`) is not known to this node, and {why}");
-        Err(Problem::new(Code::NotReady, detail).retry_after(PAUSE_MIN))
+        wanted.notify_one();
+        let began = self.fetched.borrow().began;
+        if is_forgery_likely && began.is_some_and(|began| asked < began + 2 * PAUSE_MIN) {
+            return true;
+        }
+        let is_done =
+            |last: &Fetched| last.began >= Some(asked) || !Arc::ptr_eq(&last.keys, &tried);
+        let last = timeout(WAIT_MAX, self.fetched.wait_for(is_done)).await;
+        matches!(last, Ok(Ok(last)) if !last.has_failed)
     }
 }
 
@@ -104,7 +99,7 @@ async fn fetch(
     loop {
         let began = Some(Instant::now());
         let result = discovery::fetch(url.as_str(), ca.as_deref(), FETCH_TIMEOUT).await;
-        let had_failed = last.borrow().error.is_some();
+        let had_failed = last.borrow().has_failed;
         match &result {
             Err(error) if !had_failed => {
                 tracing::warn!(issuer = %url, error, "cannot fetch the keys of a token issuer; the known keys stay in use");
@@ -119,13 +114,11 @@ async fn fetch(
         };
         last.send_modify(|last| {
             last.began = began;
-            last.error = None;
-            match result {
-                Ok(keys) if keys == *last.keys => {}
-                Ok(keys) => last.keys = Arc::new(keys),
-                Err(error) => {
-                    last.error = Some(format!("fetching the issuer's keys failed: {error}"))
-                }
+            last.has_failed = result.is_err();
+            if let Ok(keys) = result
+                && keys != *last.keys
+            {
+                last.keys = Arc::new(keys);
             }
         });
         sleep(PAUSE_MIN).await;

@@ -20,6 +20,9 @@ const LEEWAY_MS: u64 = 60_000;
 /// types, such as `logout+jwt`, are no credentials.
 const TYPES: [&str; 3] = ["jwt", "at+jwt", "jose"];
 
+/// The most items of an array that are compared with each rule.
+const ITEMS_MAX: usize = 256;
+
 /// The most bytes of a claim that an error repeats.
 const QUOTED_BYTES_MAX: usize = 256;
 
@@ -88,7 +91,8 @@ impl Jwt {
     }
 
     pub(super) fn has_claim(&self, name: &str, pattern: &Pattern) -> bool {
-        items(self.claim(name)).iter().any(|value| match value {
+        let mut items = items(self.claim(name)).iter().take(ITEMS_MAX);
+        items.any(|value| match value {
             Value::String(text) => pattern.matches(text),
             Value::Bool(_) | Value::Number(_) => pattern.matches(&value.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => false,

@@ -1,7 +1,8 @@
 //! The public keys of an issuer: a JWK Set (RFC 7517).
 
+use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, decode};
+use jsonwebtoken::{DecodingKey, Header, Validation, decode};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -10,6 +11,9 @@ use serde_json::Value;
 const KEYS_MAX: usize = 128;
 /// The most keys that are tried for one token. Only a missing or repeated key id needs several.
 const TRIES_MAX: usize = 4;
+
+/// The sizes of an RSA modulus that AWS-LC verifies: 2,048 to 8,192 bits.
+const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
 
 /// The keys of a set that can verify a signature.
 #[derive(Default, PartialEq)]
@@ -30,23 +34,27 @@ struct Document {
 }
 
 impl KeySet {
-    /// Parses a JWK Set, and ignores the keys that are not for signatures or not supported. The
-    /// error follows the name of the document.
+    /// Parses a JWK Set, and ignores the keys that are not for signatures or not supported. Fails
+    /// if none remains. The error follows the name of the document.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, &'static str> {
         let Document { keys } = serde_json::from_slice(json)
             .map_err(|_| r#"is not a JWK Set, which has the form {"keys": [...]}"#)?;
-        // RFC 7518, section 6: these hold the secret of a private and of a symmetric key.
-        if keys
-            .iter()
-            .any(|key| key.get("d").or(key.get("k")).is_some())
-        {
+        // RFC 7518, section 6: these members hold the secrets of private and symmetric keys.
+        let has_secret = |key: &Value| ["d", "p", "k"].iter().any(|name| key.get(name).is_some());
+        if keys.iter().any(has_secret) {
             return Err("contains a private or symmetric key");
         }
-        let keys = keys.into_iter().flat_map(serde_json::from_value);
-        Ok(Self(keys.filter(can_verify).take(KEYS_MAX).collect()))
+        let keys = keys.into_iter().filter_map(canonical).filter(can_verify);
+        let keys: Vec<_> = keys.take(KEYS_MAX).collect();
+        if keys.is_empty() {
+            return Err(
+                "has no key for signatures that is RSA with at least 2,048 bits, P-256, P-384 or Ed25519",
+            );
+        }
+        Ok(Self(keys))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -75,10 +83,40 @@ impl KeySet {
     }
 }
 
+/// Parses a key of a supported size or curve. Issuers in wide use pad their Base64, or add or drop
+/// the leading zeros of a number, so each number is encoded again.
+fn canonical(mut key: Value) -> Option<Jwk> {
+    let (names, width): (&[&str], _) = match (key["kty"].as_str()?, key["crv"].as_str()) {
+        ("RSA", _) => (&["n", "e"], 0),
+        ("EC", Some("P-256")) => (&["x", "y"], 32),
+        ("EC", Some("P-384")) => (&["x", "y"], 48),
+        ("OKP", Some("Ed25519")) => (&["x"], 32),
+        _ => return None,
+    };
+    for &name in names {
+        let text = key[name].as_str()?.trim_end_matches('=');
+        let text = text.replace('+', "-").replace('/', "_");
+        let mut number = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+        let zeros = number.iter().take_while(|byte| **byte == 0).count();
+        let padding = width.max(number.len() - zeros) - (number.len() - zeros);
+        number.splice(..zeros, vec![0; padding]);
+        if name == "n" && !MODULUS_BYTES.contains(&number.len()) {
+            return None;
+        }
+        key[name] = BASE64URL_NOPAD.encode(&number).into();
+    }
+    serde_json::from_value(key).ok()
+}
+
 fn can_verify(jwk: &Jwk) -> bool {
-    let purpose = jwk.common.public_key_use.as_ref();
+    let is_for_tokens = match &jwk.common.public_key_use {
+        None | Some(PublicKeyUse::Signature) => true,
+        // The keys of a SPIFFE bundle.
+        Some(PublicKeyUse::Other(other)) => other == "jwt-svid",
+        Some(PublicKeyUse::Encryption) => false,
+    };
     let operations = jwk.common.key_operations.as_ref();
-    purpose.is_none_or(|purpose| *purpose == PublicKeyUse::Signature)
+    is_for_tokens
         && operations.is_none_or(|operations| operations.contains(&KeyOperations::Verify))
-        && DecodingKey::from_jwk(jwk).is_ok_and(|key| key.family() != AlgorithmFamily::Hmac)
+        && (jwk.common.key_algorithm.is_none() || jwk.is_supported())
 }

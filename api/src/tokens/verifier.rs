@@ -1,6 +1,6 @@
 //! Verifies tokens under one version of the trust rules.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
 use evermind_lock::command::{KeyHash, KeyId};
@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use super::issuer::Issuer;
 use super::jwt::{Jwt, Lifetime, refused};
 use super::key_set::{KeySet, Signature};
+use super::rejection::{Rejection, Tried};
 use crate::contract::ids::key_id;
-use crate::contract::problem::Problem;
 
-/// The most verified tokens that are remembered. Beyond it, all are verified again.
+/// The most verified tokens that are remembered. Beyond it, the rule with the most loses them.
 const REMEMBERED_MAX: usize = 32_768;
 
 /// A verified token.
@@ -28,27 +28,6 @@ pub(crate) struct Token {
     pub(crate) lifetime: Lifetime,
     /// The keys that verified it. They are dropped when the issuer publishes others.
     signers: Weak<KeySet>,
-}
-
-/// The reason why a token is not accepted.
-pub(super) enum Rejection {
-    /// No rule could accept it.
-    Invalid(Problem),
-    /// These rules do not accept it.
-    Untrusted(Problem),
-    /// None of these keys of its issuer has signed it.
-    UnknownKey(Issuer, Arc<KeySet>),
-}
-
-impl From<Rejection> for Problem {
-    fn from(rejection: Rejection) -> Self {
-        match rejection {
-            Rejection::Invalid(problem) | Rejection::Untrusted(problem) => problem,
-            Rejection::UnknownKey(..) => {
-                refused("its signature is not from any key (`kid`) of its issuer")
-            }
-        }
-    }
 }
 
 #[derive(Default)]
@@ -99,21 +78,13 @@ impl Verifier {
     ) -> Result<Arc<Token>, Rejection> {
         let jwt = Jwt::parse(text).map_err(Rejection::Invalid)?;
         jwt.lifetime.check(now_ms).map_err(Rejection::Invalid)?;
-        let (key, mismatch) = self.closest_rule(&jwt).map_err(untrusted)?;
-        let issuer = &self.issuers[&key];
-        let keys = issuer.keys();
-        match keys.verify(text, &jwt.header) {
-            Signature::Valid => {}
-            Signature::UnknownKey => return Err(Rejection::UnknownKey(issuer.clone(), keys)),
-            Signature::Invalid => {
-                // Some issuers give a new key the id of the old one.
-                issuer.want();
-                return Err(untrusted("its signature is invalid".to_owned()));
-            }
-        }
-        // Only the bearer of a genuine token learns about the patterns.
-        if let Some(mismatch) = mismatch {
-            return Err(untrusted(mismatch));
+        let rules = self.rules_for(&jwt).map_err(untrusted)?;
+        // The signature comes first, so that a stranger can neither probe the patterns nor make the
+        // node match them.
+        let mut keys = self.signers(rules.iter().map(|(id, _)| *id), text, &jwt)?;
+        let key = matching_rule(rules, &jwt).map_err(untrusted)?;
+        if !Arc::ptr_eq(&keys, &self.issuers[&key].keys()) {
+            keys = self.signers([key], text, &jwt)?;
         }
         let token = Arc::new(Token {
             key,
@@ -122,54 +93,99 @@ impl Verifier {
             lifetime: jwt.lifetime,
             signers: Arc::downgrade(&keys),
         });
-        let mut remembered = self.remembered.lock();
-        if remembered.len() >= REMEMBERED_MAX {
-            remembered.clear();
-        }
-        remembered.insert(hash, Arc::clone(&token));
+        self.remember(hash, Arc::clone(&token));
         Ok(token)
     }
 
-    /// Returns the rule whose keys must have signed the token, and the reason to refuse the token
-    /// even then. Fails if no rule has its issuer and audience.
-    fn closest_rule(&self, jwt: &Jwt) -> Result<(KeyId, Option<String>), String> {
-        let no_rule = |what, name| format!("no trust rule matches its {what} {}", jwt.quote(name));
-        let mut rules: Vec<_> = self.rules.iter().collect();
+    /// Returns the number of rules whose keys could not be fetched at the last attempt.
+    pub(super) fn failing_rules(&self) -> usize {
+        let issuers = self.issuers.values();
+        issuers.filter(|issuer| issuer.has_failed()).count()
+    }
+
+    /// Returns the rules with the token's issuer and one of its audiences; at least one.
+    fn rules_for(&self, jwt: &Jwt) -> Result<Vec<(KeyId, &TrustRule)>, String> {
+        let rules = self.rules.iter().map(|(id, rule)| (*id, &**rule));
+        let mut rules: Vec<_> = rules.collect();
         rules.retain(|(_, rule)| rule.issuer.as_str() == jwt.issuer);
         if rules.is_empty() {
-            return Err(no_rule("issuer (`iss`)", "iss"));
+            return Err(no_rule("issuer (`iss`)", "iss", jwt));
         }
         rules.retain(|(_, rule)| jwt.audiences.contains(rule.audience.as_str()));
-        let Some(&(&any, _)) = rules.first() else {
-            return Err(no_rule("audience (`aud`)", "aud"));
-        };
-        rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
-        let Some(&(&closest, rule)) = rules.first() else {
-            return Ok((any, Some(no_rule("subject (`sub`)", "sub"))));
-        };
-        let mut matching = rules
-            .iter()
-            .filter(|(_, rule)| unmatched_claim(rule, jwt).is_none());
-        Ok(match (matching.next(), matching.next()) {
-            (Some(&(&only, _)), None) => (only, None),
-            (Some(&(&first, _)), Some(&(&second, _))) => {
-                let both = format!("{} and {}", key_id(first), key_id(second));
-                (first, Some(format!("it matches two trust rules, {both}")))
+        if rules.is_empty() {
+            return Err(no_rule("audience (`aud`)", "aud", jwt));
+        }
+        Ok(rules)
+    }
+
+    /// Returns the first key set of these rules that has signed the token.
+    fn signers(
+        &self,
+        rules: impl IntoIterator<Item = KeyId>,
+        text: &[u8],
+        jwt: &Jwt,
+    ) -> Result<Arc<KeySet>, Rejection> {
+        let mut tried = Tried::default();
+        let mut seen = HashSet::new();
+        for rule in rules {
+            let issuer = &self.issuers[&rule];
+            let keys = issuer.keys();
+            if !seen.insert(Arc::as_ptr(&keys)) {
+                continue;
             }
-            (None, _) => {
-                let name = unmatched_claim(rule, jwt).unwrap_or_default();
-                let value = jwt.quote(name);
-                let why = format!("no trust rule matches its claim `{name}`, which is {value}");
-                (closest, Some(why))
+            match keys.verify(text, &jwt.header) {
+                Signature::Valid => return Ok(keys),
+                Signature::Invalid => tried.is_key_known = true,
+                Signature::UnknownKey => {}
             }
-        })
+            tried.sources.push((issuer.clone(), keys));
+        }
+        Err(Rejection::Unsigned(tried))
+    }
+
+    fn remember(&self, hash: KeyHash, token: Arc<Token>) {
+        let mut remembered = self.remembered.lock();
+        if remembered.len() >= REMEMBERED_MAX {
+            // A tenant that can mint tokens must not evict the tokens of others.
+            let mut counts = BTreeMap::<_, usize>::new();
+            for token in remembered.values() {
+                *counts.entry(token.key).or_default() += 1;
+            }
+            let largest = counts.into_iter().max_by_key(|(_, count)| *count);
+            remembered.retain(|_, token| largest.is_none_or(|(key, _)| key != token.key));
+        }
+        remembered.insert(hash, token);
     }
 }
 
-fn unmatched_claim<'a>(rule: &'a TrustRule, jwt: &Jwt) -> Option<&'a str> {
-    let mut claims = rule.claims.iter();
-    let (name, _) = claims.find(|(name, pattern)| !jwt.has_claim(name.as_str(), pattern))?;
-    Some(name.as_str())
+/// Returns the only one of `rules` whose patterns match the token, or the reason why there is none.
+fn matching_rule(mut rules: Vec<(KeyId, &TrustRule)>, jwt: &Jwt) -> Result<KeyId, String> {
+    let unmatched_claim = |rule: &TrustRule| {
+        let mut claims = rule.claims.iter();
+        let found = claims.find(|(name, pattern)| !jwt.has_claim(name.as_str(), pattern));
+        found.map(|(name, _)| name.clone())
+    };
+    rules.retain(|(_, rule)| rule.subject.matches(jwt.subject.as_str()));
+    let mut matching = rules
+        .iter()
+        .filter(|(_, rule)| unmatched_claim(rule).is_none());
+    match (matching.next(), matching.next()) {
+        (Some((only, _)), None) => Ok(*only),
+        (Some((first, _)), Some((second, _))) => {
+            let both = format!("{} and {}", key_id(*first), key_id(*second));
+            Err(format!("it matches two trust rules, {both}"))
+        }
+        (None, _) => Err(
+            match rules.first().and_then(|(_, rule)| unmatched_claim(rule)) {
+                Some(name) => no_rule(&format!("claim `{name}`, which is"), name.as_str(), jwt),
+                None => no_rule("subject (`sub`)", "sub", jwt),
+            },
+        ),
+    }
+}
+
+fn no_rule(what: &str, claim: &str, jwt: &Jwt) -> String {
+    format!("no trust rule matches its {what} {}", jwt.quote(claim))
 }
 
 fn untrusted(why: String) -> Rejection {

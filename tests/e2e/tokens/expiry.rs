@@ -1,12 +1,13 @@
 //! The end of a token or of its rule.
 
+use std::thread;
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use super::SOON;
 use super::issuer::Issuer;
-use super::key::Key;
+use super::key::{Key, with};
 use super::team::{LEEWAY_S, Team, assert_problem, now_s, try_lock};
 use crate::harness::client::Client;
 use crate::harness::cluster::NODES;
@@ -161,10 +162,22 @@ pub(super) fn a_rule_is_replaced(cluster: &TestCluster) {
     assert_eq!(waiter.answer().status, 200);
     assert_eq!(team.issuer.connections(), 0, "inline keys need no issuer");
 
-    // New conditions delete the API key.
-    let waiter = Waiter::join(&new, "k", "second", 1);
-    let replaces = json!({ "replaces": id });
-    assert_ne!(team.trust(&json!({ "subject": "next" }), &replaces), id);
+    // A new subject keeps it too, but ends the streams of tokens that no longer match.
+    let poll = Request::get("/v1/events?key=quiet&wait=20000").bearer(&new.api_key);
+    let next = json!({ "subject": "next" });
+    let waiter = thread::scope(|scope| {
+        let stream = scope.spawn(|| cluster.client(2).send(&poll));
+        let waiter = Waiter::join(&new, "k", "second", 1);
+        let renamed = json!({ "replaces": id, "name": "n" });
+        assert_eq!(team.trust(&with(inline(&key), &next), &renamed), id);
+        assert_problem(&stream.join().unwrap(), 401, "unauthorized", "`sub`");
+        waiter
+    });
+
+    // New restrictions delete the API key.
+    let permissions = ["acquire", "read", "force"];
+    let replaces = json!({ "replaces": id, "permissions": permissions });
+    assert_ne!(team.trust(&next, &replaces), id);
     assert_problem(&waiter.answer(), 401, "unauthorized", "");
     team.accepts(&team.token_with(&json!({ "sub": "next" })));
     team.refuses(&team.token(), "`sub`");

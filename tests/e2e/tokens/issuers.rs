@@ -2,10 +2,11 @@
 
 use std::thread;
 
+use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde_json::json;
 
 use super::issuer::{DISCOVERY, Health, Issuer, JWKS, PROXIED_HOST, PROXY};
-use super::key::Key;
+use super::key::{Key, base64, with};
 use super::team::{Team, assert_problem, try_lock};
 use super::{SOON, cases, run_cases};
 use crate::harness::cluster::NODES;
@@ -35,6 +36,9 @@ fn keys_come_only_from_the_issuer_and_survive_its_outage() {
         a_redirect_is_not_followed,
         a_huge_key_set_is_refused,
         a_rotation_adds_and_withdraws_keys,
+        a_new_key_may_have_the_old_id,
+        keys_may_deviate_from_the_standard,
+        an_empty_key_set_is_an_outage,
         a_hanging_issuer_affects_no_known_key,
         a_dead_issuer_affects_no_known_key,
     ];
@@ -131,6 +135,46 @@ fn a_rotation_adds_and_withdraws_keys(cluster: &TestCluster) {
     team.accepts(&key.sign(&team.claims(&json!({}))));
     // The nodes have verified this token before.
     team.refuses(&old, "`kid`");
+}
+
+fn a_new_key_may_have_the_old_id(cluster: &TestCluster) {
+    let team = Team::trusted(cluster);
+    team.accepts(&team.token());
+    let key = Key::new("k1", "ES256");
+    team.issuer.publish(&[key.jwk()]);
+    let client = cluster.client_with(1, &key.sign(&team.claims(&json!({}))));
+    until("the node has the new key", SOON, || {
+        (try_lock(&client).status == 200).then_some(())
+    });
+}
+
+fn keys_may_deviate_from_the_standard(cluster: &TestCluster) {
+    let key = Key::new("rsa", "RS256");
+    let modulus = key.jwk()["n"].as_str().unwrap().to_owned();
+    let modulus = BASE64URL_NOPAD.decode(modulus.as_bytes()).unwrap();
+    for deviation in [
+        json!({ "n": base64([&[0], &modulus[..]].concat()) }),
+        json!({ "n": BASE64.encode(&modulus) }),
+        json!({ "use": "jwt-svid" }),
+    ] {
+        let team = Team::new(cluster, Issuer::start());
+        team.issuer.publish(&[with(key.jwk(), &deviation)]);
+        team.trust(&json!({}), &json!({}));
+        team.accepts(&key.sign(&team.claims(&json!({}))));
+    }
+}
+
+fn an_empty_key_set_is_an_outage(cluster: &TestCluster) {
+    let team = Team::trusted(cluster);
+    team.accepts(&team.token());
+    team.issuer.publish(&[]);
+    let unknown = Key::new("k2", "ES256").sign(&team.claims(&json!({})));
+    let answer = try_lock(&cluster.client_with(1, &unknown));
+    assert_problem(&answer, 503, "not_ready", "the node's log has the cause");
+    team.accepts(&team.token());
+    let metrics = cluster.client(1).get("/metrics").to_string();
+    let (_, failing) = (metrics.split_once("\nevermind_trust_rules_failing ")).unwrap();
+    assert!(!failing.starts_with('0'), "{metrics}");
 }
 
 fn a_hanging_issuer_affects_no_known_key(cluster: &TestCluster) {

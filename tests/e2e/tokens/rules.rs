@@ -76,7 +76,9 @@ fn a_token_that_matches_two_rules_is_refused(cluster: &TestCluster) {
     let team = Team::trusted(cluster);
     let token = team.token();
     team.accepts(&token);
-    let second = team.trust(&json!({ "subject": SUBJECT }), &json!({}));
+    let created = team.try_trust(&json!({ "subject": SUBJECT }), &json!({}));
+    assert!(created.text("warning").contains("overlaps"), "{created}");
+    let second = created.text("id");
     await_refusal(&team, &token);
     team.refuses(&token, "two trust rules");
     team.accepts(&team.token_with(&json!({ "sub": "repo:acme/other" })));
