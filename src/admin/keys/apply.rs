@@ -49,6 +49,7 @@ const FORMAT: &str = r#"The file:
 /// printed, not even the key of a new licence: use `evermind keys create --licence`.
 ///
 /// The whole file is checked before the first change. After a failure, run the command again.
+/// Do not run it twice at once.
 #[derive(Debug, clap::Args)]
 #[command(after_help = FORMAT)]
 pub(super) struct Args {
@@ -58,9 +59,10 @@ pub(super) struct Args {
     #[arg(long)]
     dry_run: bool,
     /// Permit revoking the licences that the file lacks, which is permanent and disables all their
-    /// API keys. Also needed to delete every trust rule
+    /// API keys. Also needed to delete every trust rule, to move tokens to another tenant, and to
+    /// create a revoked licence again
     #[arg(long)]
-    allow_revoke: bool,
+    force: bool,
     #[command(flatten)]
     connection: AdminConnection,
     /// Print the changes as JSON
@@ -87,8 +89,8 @@ impl Args {
         let cluster = cluster.map_err(licences::failure)?;
         let now = Date(as_ms(UNIX_EPOCH.elapsed().unwrap_or_default()));
         let changes = plan::plan(file, &cluster, now)?;
-        if let Some(danger) = plan::danger(file, &changes).filter(|_| !self.allow_revoke) {
-            let danger = format!("this file would {danger}, which needs --allow-revoke");
+        if let Some(danger) = plan::danger(file, &cluster, &changes).filter(|_| !self.force) {
+            let danger = format!("this file would {danger}, which needs --force");
             if !self.dry_run {
                 return Err(Failure::usage(danger).hint(
                     "nothing was changed; check that the file is complete, and see the changes with --dry-run. To rename a licence, first run `evermind licences update ID --name NAME`",

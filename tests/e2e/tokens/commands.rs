@@ -93,14 +93,17 @@ fn keys_apply_makes_the_cluster_equal_to_a_file() {
     team.refuses(&other, "`sub`");
 
     let only_new = format!("{new}{}", rule(SUBJECT));
-    apply(&only_new, "").failed(USAGE, "--allow-revoke");
-    // The refusal has changed nothing: the new licence, the old rule and the new rule remain to do.
-    assert_eq!(count(&format!("{old}{only_new}"), ""), 3);
+    apply(&only_new, "").failed(USAGE, "--force");
+    let moved = format!("{old}{only_new}");
+    apply(&moved, "").failed(USAGE, "another tenant");
+    // The refusals have changed nothing: the new licence, the old rule and the new rule remain to do.
+    assert_eq!(count(&moved, "--force"), 3);
     team.accepts(&team.token());
     team.accepts(secret.trim());
 
-    assert_eq!(count(&only_new, "--allow-revoke"), 1);
+    assert_eq!(count(&only_new, "--force"), 1);
     assert_eq!(count(&only_new, ""), 0);
+    apply(&moved, "").failed(USAGE, "create the revoked licence");
     let path = format!("/admin/licences/{}", team.licence.id);
     let revoked = cluster.admin(1, "GET", &path, &Value::Null).json();
     assert_eq!(revoked["status"], "revoked");

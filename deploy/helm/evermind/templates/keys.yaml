@@ -1,6 +1,6 @@
 {{- /*
 No hook runs for a rollback: it would admit the tokens of deleted rules again, and would fail if a
-licence has been added since. No value passes --allow-revoke, because --reuse-values would keep it.
+licence has been added since. No value passes --force, because --reuse-values would keep it.
 */}}
 {{- if .Values.keys }}
 {{- $name := printf "%s-keys" (include "evermind.name" .) }}

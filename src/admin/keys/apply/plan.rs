@@ -93,8 +93,13 @@ pub(super) fn plan<'a>(
     Ok(changes)
 }
 
-/// Describes the changes that need `--allow-revoke`, because a truncated file would cause them too.
-pub(super) fn danger(file: &[Licence], changes: &[Change<'_>]) -> Option<String> {
+/// Describes the changes that need `--force`, because a truncated or outdated file would cause them
+/// too, or because they can give a lock a second holder.
+pub(super) fn danger(
+    file: &[Licence],
+    cluster: &[LicenceInfo],
+    changes: &[Change<'_>],
+) -> Option<String> {
     let revoked = changes.iter().filter_map(|change| match change {
         Change::RevokeLicence(old) => Some(format!("{} ({})", old.id, old.name)),
         _ => None,
@@ -103,12 +108,45 @@ pub(super) fn danger(file: &[Licence], changes: &[Change<'_>]) -> Option<String>
     if !revoked.is_empty() {
         return Some(format!("revoke {revoked} permanently, with all API keys"));
     }
+    if let Some(danger) = changes
+        .iter()
+        .find_map(|change| changed_tenant(cluster, change))
+    {
+        return Some(danger);
+    }
     let ends_access = |change: &Change<'_>| match change {
         Change::DeleteRule(licence, _) => licence.status != LicenceStatus::Revoked,
         _ => false,
     };
     let has_no_rules = file.iter().all(|licence| licence.rules.is_empty());
     (has_no_rules && changes.iter().any(ends_access)).then(|| "delete every trust rule".to_owned())
+}
+
+/// Describes a change that lets tokens into another tenant, or lets revoked tokens in again.
+fn changed_tenant(cluster: &[LicenceInfo], change: &Change<'_>) -> Option<String> {
+    let (tenant, rule) = match change {
+        Change::CreateLicence(new) => {
+            // A licence of this name that is not revoked would have been found.
+            let old = cluster
+                .iter()
+                .rfind(|old| old.name == new.name && !old.built_in)?;
+            return Some(format!(
+                "create the revoked licence {} ({}) again",
+                old.id, old.name
+            ));
+        }
+        Change::CreateRule(None, new, rule) => (new.identity.as_ref(), rule),
+        Change::CreateRule(Some(licence), _, rule) | Change::ReplaceRule(licence, _, rule) => {
+            (Some(&licence.identity), rule)
+        }
+        _ => return None,
+    };
+    let mut others = cluster.iter().filter(|old| Some(&old.identity) != tenant);
+    let old = others.find(|old| stored(old).any(|(_, old)| old.has_audience_of(rule)))?;
+    Some(format!(
+        "move tokens from {} ({}) to another tenant, where the locks that they hold are free",
+        old.id, old.name
+    ))
 }
 
 pub(super) fn expiry(licence: &LicenceInfo) -> Option<Date> {
@@ -140,7 +178,7 @@ fn find<'a>(
         (Some(one), Some(other)) => {
             let both = format!("{} and {} are both named {name:?}", one.id, other.id);
             return Err(Failure::usage(both)
-                .hint("rename one with `evermind licences update ID --name NAME`"));
+                .hint("rename one with `evermind licences update ID --name NAME`; if two runs at once created them, revoke the one without API keys"));
         }
         (Some(found), None) => found,
     };

@@ -43,7 +43,7 @@ fn outcome(cluster: &[LicenceInfo], text: &str) -> Vec<String> {
         let changes = plan(&file, cluster, NOW)?;
         let diffs = changes.iter().map(|change| Diff::of(change).to_string());
         let headings = diffs.map(|diff| diff.lines().next().unwrap().replace('"', ""));
-        Ok(headings.chain(danger(&file, &changes)).collect())
+        Ok(headings.chain(danger(&file, cluster, &changes)).collect())
     });
     planned.unwrap_or_else(|failure| vec![format!("error: {}", failure.message)])
 }
@@ -102,6 +102,21 @@ fn two_licences_swap_their_audiences() {
 }
 
 #[test]
+fn tokens_do_not_change_their_tenant_unnoticed() {
+    let a = licence("a", "");
+    let x = rule("x", "s", "");
+    for (identity, is_moved) in [
+        ("identity = 't'", false),
+        ("identity = 'u'", true),
+        ("", true),
+    ] {
+        let new = format!("{a}{}{x}", licence("b", identity));
+        let outcome = outcome(&cluster(&format!("{a}{x}")), &new).concat();
+        assert_eq!(outcome.contains("another tenant"), is_moved, "{outcome}");
+    }
+}
+
+#[test]
 fn a_revocation_is_last_and_spares_the_built_in_licence() {
     let [built_in, a, b] = [BUILT_IN, "a", "b"].map(|name| licence(name, ""));
     let x = rule("x", "s", "");
@@ -126,6 +141,7 @@ fn a_revoked_licence_gives_up_its_name_and_its_rules() {
         "+ licence a",
         "- rule of licence a (key_1)",
         "+ rule of licence a",
+        "create the revoked licence lic_1 (a) again",
     ];
     assert_eq!(outcome(&cluster, &text), expected);
 }
