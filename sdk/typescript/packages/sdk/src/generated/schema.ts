@@ -3388,7 +3388,8 @@ export interface components {
             subject: string;
             /**
              * @description Patterns for up to 8 other claims. A name that starts with `/` is a JSON Pointer (RFC 6901).
-             *     A number or a Boolean is compared as text. An array matches if one of its items does.
+             *     A number or a Boolean is compared as text. An array matches if one of its first 256
+             *     items does.
              */
             claims?: {
                 [key: string]: string;
@@ -3432,8 +3433,9 @@ export interface components {
              */
             permissions?: string[] | null;
             /**
-             * @description The id of a trust rule of this licence, which is replaced atomically. If only `ca` or `jwks`
-             *     differ, the key keeps its id and its waiting acquires. Otherwise it is deleted.
+             * @description The id of a trust rule of this licence, which is replaced atomically. If `expires`, `prefix`
+             *     and `permissions` stay the same, the key keeps its id and its waiting acquires. Otherwise it
+             *     is deleted.
              */
             replaces?: string | null;
         };
@@ -3441,7 +3443,7 @@ export interface components {
         TrustRuleResponse: {
             /** @description The public id of its API key, for example `key_7`. */
             id: string;
-            /** @description The reason why this node could not fetch the issuer's keys. Absent if it has them. */
+            /** @description A likely mistake: this node could not fetch the issuer's keys, or the rule overlaps another. */
             warning?: string | null;
         };
         /**
