@@ -143,13 +143,11 @@ async fn identify<B: Backend>(
     let hash = hash(secret);
     if is_token(state, secret, &hash) {
         let tokens = &state.tokens;
-        let token = match tokens.remembered(&state.backend, &hash) {
-            Some(token) => token,
+        let token = if let Some(token) = tokens.remembered(&state.backend, &hash) {
+            token
+        } else {
             // Boxed, so that the future of every request stays small.
-            None => {
-                let verify = tokens.verify(&state.backend, &state.batches, from, secret, hash);
-                Box::pin(verify).await?
-            }
+            Box::pin(tokens.verify(&state.backend, &state.batches, from, secret, hash)).await?
         };
         if !evermind_lock::mutant!(ExpiredTokenCached) {
             check_token(state, Some(&token))?;

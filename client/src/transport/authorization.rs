@@ -34,7 +34,7 @@ impl Authorization {
     pub(crate) fn file(path: &Path) -> Result<Self, Error> {
         // Only a generated key and a JWT have a known form, which reveals a half-written file. A
         // JWT that ends within its signature gets a 401, which makes the client read the file again.
-        let had_known_form = AtomicBool::new(false);
+        let was_complete = AtomicBool::new(false);
         let parse = move |contents: &[u8]| {
             let key = str::from_utf8(contents).map_err(|_| Error::ApiKey)?.trim();
             let authorization = bearer(key).ok_or(Error::ApiKey)?;
@@ -42,10 +42,10 @@ impl Authorization {
             let has_known_form = is_jwt(key) || (begins_like(KEY_PREFIX) && key.len() == KEY_BYTES);
             let is_partial = (begins_like(KEY_PREFIX) && key.len() < KEY_BYTES)
                 || (begins_like(JWT_PREFIX) && !has_known_form);
-            if is_partial && had_known_form.load(Ordering::Relaxed) {
+            if is_partial && was_complete.load(Ordering::Relaxed) {
                 return Err(Error::ApiKey);
             }
-            had_known_form.store(has_known_form, Ordering::Relaxed);
+            was_complete.store(has_known_form, Ordering::Relaxed);
             Ok(authorization)
         };
         Reloaded::file(path, parse).map(Self::Stored)

@@ -60,7 +60,7 @@ pub(super) fn streams_and_connections_end_with_their_token(cluster: &TestCluster
     let mut idle = cluster.redis_with(3, &token);
     assert_eq!(renewed.call(&format!("AUTH {}", team.token())), Reply::ok());
 
-    let ends: [Box<dyn FnOnce() + Send>; 3] = [
+    let observers: [Box<dyn FnOnce() + Send>; 3] = [
         Box::new(|| assert_eq!(stream.end(), json!(["error", 401]))),
         Box::new(|| assert_problem(&poll.answer(), 401, "unauthorized", "")),
         Box::new(|| {
@@ -71,9 +71,9 @@ pub(super) fn streams_and_connections_end_with_their_token(cluster: &TestCluster
         }),
     ];
     std::thread::scope(|scope| {
-        for end in ends {
+        for await_end in observers {
             scope.spawn(move || {
-                end();
+                await_end();
                 // A stream's `progress` after 15 s would be too late to notice the expiry.
                 assert!((end_s..end_s + 6).contains(&now_s()), "{end_s} {}", now_s());
             });

@@ -70,8 +70,8 @@ fn forged_tokens_stall_no_client_and_cause_few_requests_to_the_issuer() {
     team.trust(&json!({}), &json!({}));
     let reused = team.token();
     team.accepts(&reused);
-    let term = || cluster.status(cluster.leader()).unwrap()["term"].clone();
-    let term_before = term();
+    let read_term = || cluster.status(cluster.leader()).unwrap()["term"].clone();
+    let term_before = read_term();
     for (name, key_id, health) in [
         ("wrong signatures", Some("costly"), Health::Responds),
         ("unknown key ids", None, Health::Responds),
@@ -109,5 +109,5 @@ fn forged_tokens_stall_no_client_and_cause_few_requests_to_the_issuer() {
         assert!(statuses.values().sum::<usize>() >= sized(30, 900));
         assert!(statuses.keys().all(|code| [401, 429, 503].contains(code)));
     }
-    assert_eq!(term(), term_before, "an election");
+    assert_eq!(read_term(), term_before, "an election");
 }

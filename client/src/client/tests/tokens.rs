@@ -41,8 +41,8 @@ where
 {
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
-    let counted = move || provider(counter.fetch_add(1, Ordering::SeqCst));
-    let client = Client::from_token_provider([url], counted).unwrap();
+    let recording = move || provider(counter.fetch_add(1, Ordering::SeqCst));
+    let client = Client::from_token_provider([url], recording).unwrap();
     (client.patient(), move || calls.load(Ordering::SeqCst))
 }
 
