@@ -130,7 +130,7 @@ mod tests {
         for (pattern, value, is_match) in [
             ("a", "a", true),
             ("a", "ab", false),
-            ("a", "ba", false),
+            ("a", "xa", false),
             ("a", "A", false),
             ("acme/*", "acme/group/app", true),
             ("/acme/*", "/acme/admins", true),
