@@ -21,7 +21,7 @@ pub(crate) struct Shape {
     pub(crate) name: &'static str,
     count: usize,
     /// The most that one may take: the bytes that the table counts, or else those in
-    /// docs/reference/limits.md.
+    /// docs/internals/internal-limits.md.
     bytes_max: usize,
     /// Adds the one with this number.
     add: fn(&mut World, &Tenant, usize),

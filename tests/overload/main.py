@@ -19,7 +19,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "counter"))
 from load import Load, build
 from tls_cluster import TlsCluster
 
-# The threads of a client, from docs/reference/limits.md#clients: (in all, for each endpoint).
+# The threads of a client, from docs/internals/internal-limits.md#clients: (in all, for each endpoint).
 THREADS_MAX = {
     "rust": (0, 0),
     "typescript": (0, 0),
