@@ -21,7 +21,7 @@ impl Kind {
             Self::Etcd35 => (
                 etcd_3_5.context(
                     "etcd 3.5 is not in Debian\n\
-                     hint: --etcd-3-5 names its binary; docs/concepts/performance.md explains where to get it",
+                     hint: --etcd-3-5 names its binary; docs/internals/benchmarks.md explains where to get it",
                 )?,
                 "--etcd-3-5 names an etcd 3.5 server".to_owned(),
             ),
