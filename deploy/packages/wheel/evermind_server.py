@@ -13,7 +13,7 @@ def find_binary() -> str:
     for file in files("evermind-server") or ():
         if file.name == "evermind" and os.path.isfile(file.locate()):
             return os.path.realpath(file.locate())
-    raise FileNotFoundError("the evermind binary is missing: reinstall evermind-server")
+    raise FileNotFoundError("the evermind binary is missing: install the wheel again")
 
 
 if __name__ == "__main__":

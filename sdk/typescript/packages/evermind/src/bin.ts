@@ -26,7 +26,7 @@ async function withoutBinary(words: readonly string[]): Promise<void> {
   if (name !== undefined) return COMMANDS[name](words.slice(2));
   throw Failure.usage(
     `${JSON.stringify(typed.trim())} is unknown or needs the server's binary, and ${PLATFORM_PACKAGE} is not installed`,
-    'there are binaries for Linux on x64 and arm64: install evermind with its optional dependencies. `keys create` and `keys delete` work everywhere',
+    'there are binaries for Linux on x64 and arm64: see docs/start/install.md in the repository. `keys create` and `keys delete` work everywhere',
   );
 }
 
