@@ -2,6 +2,7 @@
 # Nothing is published unless every part of CI passes on the tagged commit.
 # A manual run stops before publishing.
 #
+# The project does not own all of these names: read "Names" in CONTRIBUTING.md first.
 # Set up once: the environment `release`, with this workflow as a trusted publisher of `evermind-server` on
 # PyPI, and the secret NPM_TOKEN for `evermind` and the scope @evermind-sh.
 # For Maven Central and Go, see "Publishing" in sdk/README.md.

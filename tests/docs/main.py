@@ -20,6 +20,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "counter"))
 
 import includes
 import project
+import registries
 from cluster import Cluster, clean_environment
 from database import Database
 from page import LANGUAGES, ROOT, read
@@ -147,7 +148,7 @@ def parse_arguments():
     parser.add_argument("pages", nargs="*", metavar="PAGE", help=f"default: {' '.join(PAGES)}")
     parser.add_argument("--languages", type=lambda text: text.split(","), default=LANGUAGES, help=",".join(LANGUAGES))
     parser.add_argument("--nightly", action="store_true", help="also run the slow sections")
-    parser.add_argument("--static", action="store_true", help="check markers and included files, and run nothing")
+    parser.add_argument("--static", action="store_true", help="check the text of the pages, and run nothing")
     parser.add_argument("--verbose", action="store_true", help="print the output of each block")
     arguments = parser.parse_args()
     if not set(arguments.languages) <= set(LANGUAGES):
@@ -169,6 +170,7 @@ def main():
     for page in pages:
         includes.check(page, all_blocks, update=False)
     failures = [f"{page.name}:{line}: {problem}" for page in pages for line, problem in sorted(page.problems)]
+    failures += registries.check()
     runs = [] if arguments.static else select(pages, arguments)
     if runs:
         failures += execute(runs, arguments)
