@@ -1,6 +1,6 @@
 //! The reference model: an executable form of `docs/reference/spec.md` that computes each log entry's result.
 //!
-//! It was written from the specification and shares no code with the server's lock table. Where the
+//! It shares no code with the server's lock table, but follows its design, so it finds slips. Where the
 //! two differ, one of them is wrong. It uses plain maps, and scans them where that is simpler.
 
 mod acquire;
@@ -98,7 +98,7 @@ enum Subject {
     Forced((Resource, Holder)),
 }
 
-/// The state of the reference model: an independent implementation of the lock table.
+/// The state of the reference model: a second implementation of the lock table.
 #[derive(Debug, Default)]
 pub struct Model {
     now_ms: u64,
