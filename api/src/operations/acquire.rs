@@ -64,12 +64,11 @@ pub(crate) async fn acquire<B: Backend>(
     if_queued: IfQueued,
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
     let mut config = config(wanted);
-    // The lock of a session takes the session's owner.
-    if config.owner.is_none() && wanted.session.is_none() {
-        config.owner = caller.default_owner();
-    }
     let mut claim = wanted.claim();
-    claim.description.owner.clone_from(&config.owner);
+    // The lock of a session takes the session's owner.
+    if wanted.owner.is_none() && wanted.session.is_none() {
+        claim.description.owner = caller.default_owner();
+    }
     let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
     let caller = match caller.key() {
         Ok(caller) => caller,

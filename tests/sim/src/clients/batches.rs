@@ -18,7 +18,6 @@ use self::malformed::Malformed;
 use self::transport::Member;
 use super::exchange::Exchange;
 use super::question::Question;
-use super::tokens::Rule;
 use crate::net::HostId;
 use crate::rng::Rng;
 
@@ -141,7 +140,6 @@ impl Exchange<'_> {
             return Some(self.ask(node, question, within).await);
         };
         let api_key = clients.issued.api_key_of(question.tenant, clients.now());
-        question.subject = api_key.rule.as_ref().map(Rule::subject);
         let (member, result) = Member::new(operation, question.prefers_async, within);
         if batches.join(&api_key.secret, member) {
             sleep(Duration::from_millis(batches.rng.between(1, GATHER_MS_MAX))).await;

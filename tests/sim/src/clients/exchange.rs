@@ -19,7 +19,6 @@ use tokio::time::timeout;
 use super::Clients;
 use super::operator::ApiKey;
 use super::question::Question;
-use super::tokens::Rule;
 use crate::net::{CLIENTS, HostId};
 use crate::node::HTTP_PORT;
 use crate::trace;
@@ -184,7 +183,6 @@ impl<'a> Exchange<'a> {
     ) -> Reply {
         let clients = self.clients;
         let api_key = clients.issued.api_key_of(question.tenant, clients.now());
-        question.subject = api_key.rule.as_ref().map(Rule::subject);
         let request = question.request(&api_key.secret, &self.clients.numbering);
         let (response, sent) = self.exchange(node, request, within).await;
         let answer = response.map_or_else(Answer::none, |(parts, body)| {

@@ -32,8 +32,6 @@ pub(super) struct Question {
     pub(super) fence_from: Option<u64>,
     /// True if the request uses the API key of another tenant.
     pub(super) tenant: bool,
-    /// The subject of the last request's token, which is the default owner.
-    pub(super) subject: Option<String>,
     pub(super) soft_fail: bool,
     /// True if the request has `Prefer: respond-async`.
     pub(super) prefers_async: bool,
@@ -52,7 +50,6 @@ impl Question {
             settles: Vec::new(),
             fence_from: None,
             tenant: false,
-            subject: None,
             soft_fail: false,
             prefers_async: false,
         }
@@ -90,16 +87,6 @@ impl Question {
     fn owner(&self) -> Option<&str> {
         let digits = self.uuid.trim_end_matches(['0', '2', '4', '6', '8']);
         (digits.len() < self.uuid.len()).then_some(&self.uuid)
-    }
-
-    /// The owner that a response must report if the request names none.
-    fn default_owner(&self, body: &Value) -> Option<&str> {
-        // A node without a leader may respond before it has verified the token.
-        let is_unverified = body["config"]["owner"].is_null()
-            && matches!(body["code"].as_str(), Some("no_leader" | "not_ready"));
-        // The lock of a session has the session's owner.
-        let has_default = !is_unverified && self.options.session.is_none();
-        self.subject.as_deref().filter(|_| has_default)
     }
 
     pub(super) fn request(&self, api_key: &str, numbering: &Numbering) -> Request<Full<Bytes>> {
@@ -161,7 +148,6 @@ impl Question {
         body: &Value,
     ) -> (Reply, Option<String>) {
         let mut sent = self.sent();
-        sent.owner = sent.owner.or_else(|| self.default_owner(body));
         // `softFail` changes only the status, which an acceptance has already sent.
         sent.soft_fail &= !is_accepted;
         let (status, malformed) = match reply_format::check(&sent, status, body) {
