@@ -33,7 +33,9 @@ fn forge(
     statuses: &Mutex<BTreeMap<u16, usize>>,
 ) {
     let address = team.cluster.node(node).http;
-    let mut connection = Connection::open(address).unwrap();
+    // New tokens from the same address would wait behind the forged ones.
+    let connect = || Connection::open_from([127, 0, 0, 2].into(), address).unwrap();
+    let mut connection = connect();
     while Instant::now() < end {
         let id = key_id.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
         // ES384 is the most expensive to verify, and any two small numbers are a signature.
@@ -43,7 +45,7 @@ fn forge(
         let answer = connection.call(&request, SOON).unwrap();
         *statuses.lock().entry(answer.status).or_default() += 1;
         if answer.header("connection") == Some("close") {
-            connection = Connection::open(address).unwrap();
+            connection = connect();
         }
     }
 }

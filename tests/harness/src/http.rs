@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use rustls::{ClientConnection, Stream};
 use serde_json::Value;
+use socket2::{Domain, Socket, Type};
 
 use crate::tls;
 
@@ -171,7 +172,21 @@ const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 impl Connection {
     pub fn open(address: SocketAddr) -> io::Result<Self> {
-        let mut stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN)?;
+        Self::over(
+            TcpStream::connect_timeout(&address, CONNECT_WITHIN)?,
+            address,
+        )
+    }
+
+    /// Connects from the local address `source`.
+    pub fn open_from(source: IpAddr, address: SocketAddr) -> io::Result<Self> {
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+        socket.connect_timeout(&address.into(), CONNECT_WITHIN)?;
+        Self::over(socket.into(), address)
+    }
+
+    fn over(mut stream: TcpStream, address: SocketAddr) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(WRITE_WITHIN))?;
         Ok(Self {
