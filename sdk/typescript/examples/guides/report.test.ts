@@ -1,8 +1,7 @@
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { Evermind, type HeldLock, LockLostError, LockNotAcquiredError } from '@evermind-sh/sdk';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { startServer } from '@evermind-sh/sdk/testing';
+import { afterAll, expect, test, vi } from 'vitest';
 
 type Send = (page: number, lock: HeldLock) => unknown;
 
@@ -21,19 +20,11 @@ async function sendReport(evermind: Evermind, customer: string, send: Send): Pro
 }
 
 vi.setConfig({ hookTimeout: 60_000, testTimeout: 60_000 });
-const server = spawn('evermind', ['dev', '--port', '0', '--nodes', '1', '--json'], {
-  stdio: ['ignore', 'pipe', 'inherit'],
-});
-let evermind: Evermind;
-
-beforeAll(async () => {
-  const [line] = (await once(createInterface(server.stdout), 'line')) as [string];
-  const { endpoints, apiKey } = JSON.parse(line) as { endpoints: string[]; apiKey: string };
-  evermind = new Evermind({ endpoint: endpoints, apiKey });
-  return () => evermind.close();
-});
-afterAll(() => {
-  server.kill();
+const server = await startServer();
+const evermind = new Evermind(server);
+afterAll(async () => {
+  await evermind.close();
+  await server.stop();
 });
 
 test('skips the report while another worker sends it', async () => {
