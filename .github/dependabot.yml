@@ -8,7 +8,7 @@ updates:
       minor:
         update-types: [minor, patch]
     ignore:
-      # Pinned together: see docs/internals/adr/0001-openraft-alpha.md.
+      # Pinned: see docs/internals/adr/0001-openraft.md.
       - dependency-name: "openraft*"
       # The format on disk depends on it: see docs/internals/adr/0004-bincode.md.
       - dependency-name: bincode

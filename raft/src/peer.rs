@@ -45,7 +45,6 @@ pub use auth::identity::{Contact, Identity, Secret};
 pub use endpoint::address::AddressBook;
 pub(crate) use endpoint::commit_notices::CommitNotices;
 pub use endpoint::config::PeerConfig;
-pub(crate) use endpoint::heartbeat_acks::HeartbeatAcks;
 pub use endpoint::stats::{PeerStats, StatsSnapshot};
 pub use endpoint::{LEADER_PREFERENCE_DEFAULT, Nonces, PeerEndpoint};
 pub use enrolment::messages::{EnrolReply, EnrolRequest, Succession, Survey, SurveyedMember};

@@ -53,7 +53,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, u64, openraft::EmptyNode>;
+    type Membership = openraft::Membership<u64, openraft::EmptyNode>;
+    type MembershipEdit = openraft::ChangeMembers<u64, openraft::EmptyNode>;
+    type Payload = openraft::EntryPayload<Proposal, Self::Membership>;
     type Entry =
         openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = openraft::impls::TokioRuntime;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
-use evermind_storage::log::LogStore;
 use evermind_storage::state_machine::StateMachine;
 use evermind_storage::types::TypeConfig;
 use openraft::errors::{InitializeError, RaftError};
@@ -18,15 +17,15 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),
-        // `leader::heartbeats` sends the heartbeats. openraft derives two times from this value: the
-        // heartbeat timeout (3/4 of it), and its tick interval (13/64 of it; see `elections`).
+        // `leader::heartbeats` sends the heartbeats. This value sets only their timeout: 3/4 of it.
         heartbeat_interval: millis(timing.election_min).saturating_sub(1),
         enable_heartbeat: false,
+        enable_tick: false,
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.election_max),
         // A candidate that cannot win does not raise the term (Raft thesis, section 9.6).
         enable_pre_vote: Some(true),
-        // A restarted leader must be elected again: it has lost the state of its lease.
+        // A restarted leader does not campaign at once: `leader::elections` decides whether it may.
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
         // A leader without a quorum pauses its heartbeats periodically. Otherwise a one-way
@@ -40,7 +39,6 @@ pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, Config
         replication_lag_threshold: 1_000_000,
         // A snapshot is limited by its progress instead: see `PeerConfig::snapshot_idle`.
         install_snapshot_timeout: 60_000,
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()
     };
     config.validate()
@@ -61,7 +59,6 @@ fn millis(duration: Duration) -> u64 {
 /// bootstrapping node calls this. Idempotent.
 pub(super) async fn initialize(
     raft: &Raft,
-    log: &LogStore,
     initial_members: BTreeSet<NodeId>,
 ) -> Result<(), StartError> {
     #[allow(
@@ -73,17 +70,8 @@ pub(super) async fn initialize(
         .map(|node| (node, EmptyNode::default()))
         .collect();
     match raft.initialize(members).await {
-        Ok(()) => {}
-        Err(RaftError::APIError(InitializeError::NotAllowed(_))) => return Ok(()),
-        Err(error) => return Err(StartError::Consensus(error.to_string())),
-    }
-    // openraft before 0.10.2 responds before the entry is flushed. After a crash, a node that had
-    // recorded its membership by then would never write the entry again.
-    let mut synced = log.watch_synced();
-    tokio::select! {
-        biased;
-        failure = log.failed() => Err(StartError::Consensus(failure.to_string())),
-        _ = synced.wait_for(Option::is_some) => Ok(()),
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+        Err(error) => Err(StartError::Consensus(error.to_string())),
     }
 }
 

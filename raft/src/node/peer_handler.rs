@@ -10,14 +10,14 @@ use evermind_lock::command::{Command, NodeId};
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
 use evermind_storage::state_machine::{
-    SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore, StateMachineHandle,
+    SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore,
 };
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::base::BoxFuture;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
@@ -114,14 +114,14 @@ impl PeerHandler for Handler {
         Box::pin(
             self.raft
                 .stream_append(requests.take_while(plausible))
-                .map(|reply| reply.map_err(unable)),
+                .map(|reply| Ok(reply.map_err(unable)?.map_err(Into::into))),
         )
     }
 
     fn append_one(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> BoxFuture<'_, Result<AppendEntriesResponse<TypeConfig>, HandlerError>> {
+    ) -> BoxFuture<'_, Result<StreamAppendResult<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(&request.vote)?;
             let from = request.vote.leader_id.voted_for;
@@ -129,7 +129,8 @@ impl PeerHandler for Handler {
             // The previous entry of a heartbeat is the newest one that this node acknowledged.
             let acknowledged = request.prev_log_id.filter(|_| request.entries.is_empty());
             let answer = self.raft.append_entries(request).await.map_err(unable)?;
-            if let (AppendEntriesResponse::Conflict, Some(acknowledged)) = (&answer, acknowledged) {
+            if let (Err(AppendError::Conflict { .. }), Some(acknowledged)) = (&answer, acknowledged)
+            {
                 tracing::error!(
                     leader = from,
                     acknowledged = acknowledged.index,
@@ -139,16 +140,22 @@ impl PeerHandler for Handler {
                     .shutdown
                     .request(StopReason::OlderCopy { peer: from });
             }
-            Ok(answer)
+            Ok(answer.map_err(Into::into))
         })
     }
 
     fn vote(
         &self,
-        request: VoteRequest<TypeConfig>,
+        mut request: VoteRequest<TypeConfig>,
+        is_transfer: bool,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
-        Box::pin(async {
+        Box::pin(async move {
             self.check_term(&request.vote)?;
+            // A term has one leader. A late transfer must not override the lease of a newer one.
+            let own = self.raft.server_metrics().borrow_watched().vote;
+            if is_transfer && own.leader_id.term + 1 == request.vote.leader_id.term {
+                request.leadership_transfer_from = Some(own);
+            }
             self.state
                 .leadership
                 .note_election(request.vote.leader_id.term, &self.state.replica);
@@ -180,7 +187,6 @@ impl PeerHandler for Handler {
         Box::pin(async {
             self.check_term(request.from_leader())?;
             let handled = self.raft.handle_transfer_leader(request).await;
-            self.state.leadership.transfer.notify_one();
             handled.map_err(unable)
         })
     }
@@ -200,12 +206,7 @@ impl PeerHandler for Handler {
             }
             let receiver = self.snapshots.receive().await?;
             let raft = self.raft.clone();
-            let table = self.state.replica.table.clone();
-            Ok(Box::new(Incoming {
-                receiver,
-                raft,
-                table,
-            }) as Box<dyn SnapshotSink>)
+            Ok(Box::new(Incoming { receiver, raft }) as Box<dyn SnapshotSink>)
         })
     }
 
@@ -338,11 +339,7 @@ impl SnapshotSource for SnapshotFile {
 struct Incoming {
     receiver: SnapshotReceiver,
     raft: Raft,
-    table: StateMachineHandle,
 }
-
-/// Maximum wait for the entries that a received snapshot covers to become durable on this node.
-const FLUSH_MAX: Duration = Duration::from_secs(5);
 
 impl SnapshotSink for Incoming {
     fn write(&mut self, chunk: Bytes) -> BoxFuture<'_, io::Result<()>> {
@@ -365,22 +362,12 @@ impl SnapshotSink for Incoming {
                     "the snapshot does not match its announced metadata".to_owned(),
                 ));
             }
-            let upto = meta.last_log_id;
             let snapshot = openraft::Snapshot {
                 meta,
                 snapshot: file,
             };
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-            let response = installed.map_err(unable)?;
-            // openraft skips a snapshot whose entries are committed here. Before 0.10.2 it then
-            // responds before they are flushed, and after a crash the leader would treat this disk
-            // as an older copy.
-            if response.vote == vote
-                && timeout(FLUSH_MAX, self.table.durable(upto)).await != Ok(true)
-            {
-                return Err(unable("the snapshot's log entries are not on disk yet"));
-            }
-            Ok(response)
+            installed.map_err(unable)
         })
     }
 }

@@ -4,7 +4,6 @@ pub(super) mod accepted;
 pub(super) mod address;
 pub(super) mod commit_notices;
 pub(super) mod config;
-pub(super) mod heartbeat_acks;
 pub(super) mod liveness;
 pub(super) mod stats;
 
@@ -18,7 +17,6 @@ use self::accepted::AcceptedConnections;
 use self::address::AddressBook;
 use self::commit_notices::CommitNotices;
 use self::config::PeerConfig;
-use self::heartbeat_acks::HeartbeatAcks;
 use self::liveness::{Liveness, LivenessRecorder};
 use self::stats::PeerStats;
 use super::auth::admission::Admission;
@@ -58,7 +56,6 @@ pub struct PeerEndpoint {
     /// Notified when an outbound connection is lost, or cannot be opened.
     pub(crate) disconnected: Notify,
     pub(super) stats: PeerStats,
-    pub(crate) heartbeats: HeartbeatAcks,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(super) accepted: AcceptedConnections,
     liveness: Liveness,
@@ -88,7 +85,6 @@ impl PeerEndpoint {
             unreachable: Notify::new(),
             disconnected: Notify::new(),
             stats: PeerStats::default(),
-            heartbeats: HeartbeatAcks::default(),
             commit_notices: Arc::default(),
             accepted: AcceptedConnections::default(),
             liveness: Liveness::new(),

@@ -8,9 +8,7 @@ use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::member::NodeInfo;
 use evermind_storage::codec::{self, Unsupported, supported_version, version_byte};
 use evermind_storage::data_dir::DiskHistory;
-use openraft::raft::{
-    AppendEntriesResponse, StreamAppendResult, TransferLeaderResponse, VoteRequest,
-};
+use openraft::raft::{StreamAppendResult, TransferLeaderResponse, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncRead;
@@ -157,8 +155,8 @@ fn call(call: Call) -> Call {
             }
             Call::Append(body)
         }
-        Call::Vote(ballot) => Call::Vote(Ballot::from(VoteRequest::from(ballot))),
-        Call::PreVote(ballot) => Call::PreVote(Ballot::from(VoteRequest::from(ballot))),
+        Call::Vote(ballot) => Call::Vote(self::ballot(ballot)),
+        Call::PreVote(ballot) => Call::PreVote(self::ballot(ballot)),
         Call::TransferLeader { from, to, last } => {
             let last = last.map(Into::into);
             openraft::raft::TransferLeaderRequest::new(from.into(), to, last).into()
@@ -167,9 +165,20 @@ fn call(call: Call) -> Call {
     }
 }
 
+fn ballot(ballot: Ballot) -> Ballot {
+    let from = ballot.leadership_transfer.then_some(ballot.vote.into());
+    Ballot::from(VoteRequest {
+        leadership_transfer_from: from,
+        ..ballot.into()
+    })
+}
+
 fn reply(reply: Reply) -> Reply {
     match reply {
-        Reply::Append(outcome) => Reply::from(AppendEntriesResponse::from(outcome)),
+        Reply::Append(AppendOutcome::HigherVote(vote)) => {
+            let higher = openraft::raft::StreamAppendError::HigherVote(vote.into());
+            Reply::from(StreamAppendResult::Err(higher))
+        }
         Reply::TransferLeader(outcome) => {
             let through = TransferLeaderResponse::from(outcome);
             Reply::TransferLeader(TransferOutcome::from(through))

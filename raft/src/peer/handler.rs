@@ -9,8 +9,8 @@ use evermind_storage::entry::LogIdRecord;
 use evermind_storage::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::auth::identity::Contact;
@@ -56,12 +56,14 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn append_one(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> BoxFuture<'_, Result<AppendEntriesResponse<TypeConfig>, HandlerError>>;
+    ) -> BoxFuture<'_, Result<StreamAppendResult<TypeConfig>, HandlerError>>;
 
-    /// Handles a request for a vote.
+    /// Handles a request for a vote. `is_transfer` is `true` if the leader of the previous term has
+    /// asked the candidate to take over.
     fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
+        is_transfer: bool,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>>;
 
     /// Handles a pre-vote request, which checks whether a vote would be granted.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use evermind_lock::command::{Action, Command, MemberReport, Stamp};
 use evermind_lock::member::NodeInfo;
-use evermind_storage::types::{Entry, Proposal, TypeConfig};
+use evermind_storage::types::{Entry, Proposal};
 use futures_util::{StreamExt, stream};
 use openraft::EntryPayload;
 use openraft::error::RPCError;
 use openraft::network::{RPCOption, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::StreamAppendError;
 
 use crate::support::{append, log_id, pair, until};
 
@@ -68,7 +68,10 @@ async fn a_conflict_ends_its_stream_and_not_the_next() {
             .collect()
             .await;
         assert_eq!(replies.len(), 5);
-        assert_eq!(replies[4], Err(StreamAppendError::Conflict(log_id(3, 5))));
+        assert_eq!(
+            replies[4],
+            Err(StreamAppendError::Conflict(log_id(3, 5)).into())
+        );
     }
     two.node.conflict_at.store(u64::MAX, Ordering::Relaxed);
     let input = stream::iter((1..=100).map(append));
@@ -223,49 +226,4 @@ async fn a_stream_ends_with_the_server_and_works_again_when_it_returns() {
         assert!(tokio::time::Instant::now() < deadline, "never served again");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-}
-
-/// Sends a stream that waits until the peer has returned, as openraft's does during its backoff,
-/// and then has `requests`. Returns the first reply.
-async fn first_reply_after_backoff(
-    requests: Vec<AppendEntriesRequest<TypeConfig>>,
-) -> Option<StreamAppendResult<TypeConfig>> {
-    let (one, mut two) = pair().await;
-    let mut network = one.network(2).await;
-    two.server = None;
-    while network
-        .stream_append(stream::iter([append(1)]), option())
-        .await
-        .is_ok()
-    {
-        tokio::task::yield_now().await;
-    }
-    let client = one.client.clone();
-    // Ignore the notification of the first connection.
-    let _ = tokio::time::timeout(Duration::ZERO, client.append_connected()).await;
-    let (keep, _serving) = tokio::sync::oneshot::channel();
-    let backoff = async move {
-        two.serve_again().await;
-        client.append_connected().await;
-        let _ = keep.send(two);
-        stream::iter(requests)
-    };
-    // Like openraft's stream, an `unfold` panics if it is polled after its end.
-    let requests = Box::pin(stream::once(backoff).flatten());
-    let input = stream::unfold(requests, |mut requests| async move {
-        Some((requests.next().await?, requests))
-    });
-    let replies = network.stream_append(Box::pin(input), option()).await;
-    replies.unwrap().next().await.map(Result::unwrap)
-}
-
-#[tokio::test]
-async fn a_request_that_was_held_back_until_the_peer_returned_is_sent_at_once() {
-    let reply = first_reply_after_backoff(vec![append(1)]).await;
-    assert_eq!(reply, Some(Ok(Some(log_id(3, 1)))));
-}
-
-#[tokio::test]
-async fn a_stream_that_ends_as_the_peer_returns_is_not_polled_again() {
-    assert_eq!(first_reply_after_backoff(Vec::new()).await, None);
 }

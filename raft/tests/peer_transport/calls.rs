@@ -6,7 +6,7 @@ use evermind_raft::peer::{AddressBook, ReadIndexError};
 use evermind_storage::types::Vote;
 use openraft::error::RPCError;
 use openraft::network::{RPCOption, RaftNetworkV2};
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::time::Instant;
 
 use crate::support::{TestNode, append, identity, log_id, pair, until};
@@ -33,7 +33,7 @@ async fn a_single_append_and_a_leader_transfer() {
     let (one, _two) = pair().await;
     let mut network = one.network(2).await;
     let appended = network.append_entries(append(1), option()).await.unwrap();
-    assert_eq!(appended, AppendEntriesResponse::Success);
+    assert_eq!(appended, Ok(Some(log_id(3, 1))));
     let vote = Vote::new_committed(3, 1);
     let request = TransferLeaderRequest::new(vote, 2, Some(log_id(3, 1)));
     assert_eq!(

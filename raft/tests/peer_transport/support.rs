@@ -22,7 +22,7 @@ use openraft::EntryPayload;
 use openraft::base::BoxFuture;
 use openraft::network::RaftNetworkFactory;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::net::TcpListener;
@@ -140,14 +140,15 @@ impl PeerHandler for Shared {
     fn append_one(
         &self,
         _request: AppendEntriesRequest<TypeConfig>,
-    ) -> BoxFuture<'_, Result<AppendEntriesResponse<TypeConfig>, HandlerError>> {
+    ) -> BoxFuture<'_, Result<StreamAppendResult<TypeConfig>, HandlerError>> {
         self.0.heartbeats.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async { Ok(AppendEntriesResponse::Success) })
+        Box::pin(async { Ok(Ok(None)) })
     }
 
     fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
+        _is_transfer: bool,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, HandlerError>> {
         Box::pin(async move { Ok(VoteResponse::new(request.vote, request.last_log_id, true)) })
     }

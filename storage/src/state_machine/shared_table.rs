@@ -176,12 +176,6 @@ impl StateMachineHandle {
         self.0.progress()
     }
 
-    /// Waits until all entries up to `upto` are on this node's disk, in the log or in a snapshot
-    /// that was installed before the call. Returns `false` if the log stopped before that.
-    pub async fn durable(&self, upto: Option<LogId>) -> bool {
-        self.0.durable(upto).await
-    }
-
     /// Returns the cluster's members as of the newest applied entry.
     pub fn membership(&self) -> StoredMembership {
         self.0.read().membership.clone()

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::node::consensus::Raft;
 
 /// Sends heartbeats at the interval `every` while this node is the leader. openraft's own heartbeat
-/// timer is disabled, because it would wake every node five times as often.
+/// timer is disabled, because its interval is also the timeout of a heartbeat, which must be longer.
 pub(crate) async fn run(raft: Raft, every: Duration) {
     let mut server_metrics = raft.server_metrics();
     loop {

@@ -134,7 +134,6 @@ impl Reachability {
         if !self.leadership.is_disk_stalled() {
             let request = TransferLeaderRequest::new(vote, self.id, None);
             let _ = self.raft.handle_transfer_leader(request).await;
-            self.leadership.transfer.notify_one();
         }
     }
 }

@@ -128,7 +128,7 @@ impl Node {
         let check = seeds.check_at_start(&*environment.disk, &dir, is_restored, &config.waiting);
         check.await?;
         raft.run();
-        finish_bootstrap(&raft, &storage.log, &mut dir, &environment).await?;
+        finish_bootstrap(&raft, &mut dir, &environment).await?;
 
         // 4. Start the background tasks.
         let read_barrier = ReadBarrier::start(
@@ -233,7 +233,6 @@ async fn build_raft(
 /// Writes the first log entry, if this node coordinates a bootstrap.
 async fn finish_bootstrap(
     raft: &Raft,
-    log: &LogStore,
     dir: &mut DataDir,
     environment: &Environment,
 ) -> Result<(), StartError> {
@@ -241,7 +240,7 @@ async fn finish_bootstrap(
         && let Some(plan) = dir.plan()
     {
         let members = plan.members.iter().map(|member| member.node).collect();
-        initialize(raft, log, members).await?;
+        initialize(raft, members).await?;
         dir.enrol(&*environment.disk, dir.node(), Enrolment::Member(cluster))?;
     }
     Ok(())

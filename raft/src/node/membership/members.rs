@@ -304,8 +304,8 @@ impl Leader<'_> {
 
     async fn take(&self, step: Step) -> Result<(), String> {
         match step {
-            // Any change makes openraft leave the joint configuration; this one is otherwise a
-            // no-op.
+            // Any change of the voters makes openraft leave the joint configuration; this one is
+            // otherwise a no-op.
             Step::FinishJoint => self.change(Change::AddVoterIds(BTreeSet::new())).await,
             Step::AddLearners(nodes) => {
                 let nodes = nodes.into_iter().map(|node| (node, EmptyNode::default()));

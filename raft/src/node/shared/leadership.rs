@@ -16,8 +16,6 @@ pub(crate) struct Leadership {
     /// Number of leader changes since the node started.
     pub(crate) changes: AtomicU64,
     pub(crate) liveness: LeaderLiveness,
-    /// Notified when a leadership transfer request arrives, which voids the leader's lease.
-    pub(crate) transfer: Notify,
     /// A leader whose heartbeats arrive, but which this node cannot connect to.
     pub(crate) unreachable: watch::Sender<Option<NodeId>>,
     /// Notified when a peer asks this follower for the leader, perhaps because it cannot reach it.

@@ -13,8 +13,8 @@ use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
 use openraft::raft::{
-    AppendEntriesResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -150,7 +150,8 @@ impl Call {
 pub(crate) struct Ballot {
     pub(crate) vote: VoteRecord,
     last: Option<LogIdRecord>,
-    leadership_transfer: bool,
+    /// `true` if the leader of the previous term has asked the candidate to take over.
+    pub(crate) leadership_transfer: bool,
 }
 
 impl From<VoteRequest<TypeConfig>> for Ballot {
@@ -158,18 +159,15 @@ impl From<VoteRequest<TypeConfig>> for Ballot {
         Self {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
+/// Omits the leader that authorised a transfer: only the receiver knows its id.
 impl From<Ballot> for VoteRequest<TypeConfig> {
     fn from(ballot: Ballot) -> Self {
-        VoteRequest {
-            vote: ballot.vote.into(),
-            last_log_id: ballot.last.map(Into::into),
-            leadership_transfer: ballot.leadership_transfer,
-        }
+        VoteRequest::new(ballot.vote.into(), ballot.last.map(Into::into))
     }
 }
 
@@ -212,6 +210,7 @@ pub(crate) enum Reply {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum AppendOutcome {
     Success,
+    /// Never sent: a follower accepts a whole request or none of it. The position is reserved.
     Partial(Option<LogIdRecord>),
     Conflict,
     HigherVote(VoteRecord),
@@ -240,25 +239,13 @@ pub(crate) fn reason(text: &str) -> String {
     text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
 
-impl From<AppendEntriesResponse<TypeConfig>> for Reply {
-    fn from(response: AppendEntriesResponse<TypeConfig>) -> Self {
-        Reply::Append(match response {
-            AppendEntriesResponse::Success => AppendOutcome::Success,
-            AppendEntriesResponse::PartialSuccess(id) => AppendOutcome::Partial(id.map(Into::into)),
-            AppendEntriesResponse::Conflict => AppendOutcome::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote.into()),
+impl From<StreamAppendResult<TypeConfig>> for Reply {
+    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+        Reply::Append(match result {
+            Ok(_) => AppendOutcome::Success,
+            Err(StreamAppendError::Conflict(_)) => AppendOutcome::Conflict,
+            Err(StreamAppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote.into()),
         })
-    }
-}
-
-impl From<AppendOutcome> for AppendEntriesResponse<TypeConfig> {
-    fn from(outcome: AppendOutcome) -> Self {
-        match outcome {
-            AppendOutcome::Success => Self::Success,
-            AppendOutcome::Partial(id) => Self::PartialSuccess(id.map(Into::into)),
-            AppendOutcome::Conflict => Self::Conflict,
-            AppendOutcome::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
     }
 }
 

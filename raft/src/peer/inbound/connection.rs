@@ -301,7 +301,11 @@ async fn handle_call(
             },
             Err(error) => return Reply::Failed(error.to_string()),
         },
-        Call::Vote(ballot) => handler.vote(ballot.into()).await.map(Reply::from),
+        Call::Vote(ballot) => {
+            let is_transfer = ballot.leadership_transfer;
+            let response = handler.vote(ballot.into(), is_transfer).await;
+            response.map(Reply::from)
+        }
         Call::PreVote(ballot) => handler.pre_vote(ballot.into()).await.map(Reply::from),
         Call::TransferLeader { from, to, last } => {
             let request = TransferLeaderRequest::new(from.into(), to, last.map(Into::into));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use evermind_storage::types::{SnapshotMeta, TypeConfig, Vote};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
@@ -17,8 +17,8 @@ use openraft::network::{
     Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend};
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::{AppendError, CallError, Peer, PeerClient, SendError, SnapshotSource, send};
 use crate::peer::auth::origin::is_plausible;
 use crate::peer::codec::append::append_body;
-use crate::peer::codec::messages::{Call, Reply};
+use crate::peer::codec::messages::{AppendOutcome, Call, Reply};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay before openraft retries an unreachable peer.
@@ -85,7 +85,7 @@ pub struct PeerNetwork<S> {
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
-type AppendStream<'s> = BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>;
+type AppendStream<'s> = BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>;
 
 impl<S: SnapshotSource> PeerNetwork<S> {
     /// Sends an RPC on the control connection. The timeout is `option.soft_ttl()`.
@@ -188,26 +188,28 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let call = Call::Append(append_body(&rpc));
-        let acks = &self.client.endpoint().heartbeats;
-        let heartbeat = acks.begin(self.target, rpc.vote.leader_id.term);
-        let response = match self.call(call, RPCTypes::AppendEntries, &option).await? {
-            Reply::Append(outcome) => AppendEntriesResponse::from(outcome),
-            _ => return Err(unexpected_reply()),
+        let Reply::Append(outcome) = self.call(call, RPCTypes::AppendEntries, &option).await?
+        else {
+            return Err(unexpected_reply());
         };
-        match &response {
-            AppendEntriesResponse::Success => acks.acknowledge(heartbeat),
-            AppendEntriesResponse::HigherVote(vote) => {
-                check_reply_vote(*vote, rpc.vote.leader_id.term)?;
+        let rejection = match (outcome, rpc.prev_log_id) {
+            (AppendOutcome::Success, _) => return Ok(Ok(rpc.last_log_id())),
+            (AppendOutcome::HigherVote(vote), _) => {
+                let vote = check_reply_vote(vote.into(), rpc.vote.leader_id.term)?;
+                StreamAppendError::HigherVote(vote)
             }
             // The previous entry of a heartbeat is the newest one that the peer acknowledged.
-            AppendEntriesResponse::Conflict if self.heartbeats && rpc.entries.is_empty() => {
-                return Err(self.reverted(rpc.prev_log_id.map_or(0, |id| id.index)));
+            (AppendOutcome::Conflict, Some(prev)) if self.heartbeats => {
+                return Err(self.reverted(prev.index));
             }
-            _ => {}
-        }
-        Ok(response)
+            (AppendOutcome::Conflict, Some(prev)) => StreamAppendError::Conflict(prev),
+            (AppendOutcome::Conflict, None) | (AppendOutcome::Partial(_), _) => {
+                return Err(unexpected_reply());
+            }
+        };
+        Ok(Err(rejection.into()))
     }
 
     fn stream_append<'s, I>(
@@ -222,25 +224,10 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            // The input may finish during the backoff below, and openraft's stream panics if polled
-            // after that.
-            let mut input = input.fuse();
-            let (connection, first) = match self.peer.append.ready(option.soft_ttl()).await {
-                Ok(connection) => (connection, None),
-                Err(reason) => {
-                    // openraft's backoff is in the request stream. If this failed without taking a
-                    // request, openraft would try again at once, thousands of times a second.
-                    let first = input.next().await;
-                    // The peer may have come back during the pause. A failure now would cause
-                    // another one.
-                    match self.peer.append.current() {
-                        Some(connection) => (connection, first),
-                        None => return Err(Unreachable::from_string(reason).into()),
-                    }
-                }
-            };
+            let connection = self.peer.append.ready(option.soft_ttl()).await;
+            let connection = connection.map_err(Unreachable::from_string)?;
             let notices = &self.client.endpoint().commit_notices;
-            let input = notices.coalesce(self.target, stream::iter(first).chain(input));
+            let input = notices.coalesce(self.target, input);
             let idle = self.client.endpoint().config.append_idle;
             let term = Arc::new(AtomicU64::new(0));
             let asked = Arc::clone(&term);
@@ -260,7 +247,7 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
                     }
                     Ok(None) | Err(StreamAppendError::Conflict(_)) => {}
                 }
-                Ok(reply)
+                Ok(reply.map_err(Into::into))
             });
             Ok(Box::pin(replies) as AppendStream<'s>)
         })

@@ -16,17 +16,15 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{EmptyNode, OptionalSend, ReadPolicy};
+use openraft::{EmptyNode, OptionalSend, RaftMetrics};
 use tokio::sync::{mpsc, oneshot};
 
 use super::confirmed;
 use crate::node::config::Timing;
 use crate::node::consensus::{Raft, config, initialize};
 use crate::node::testing;
-use crate::peer::HeartbeatAcks;
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 type Append = AppendEntriesRequest<TypeConfig>;
@@ -57,7 +55,7 @@ impl RaftNetworkV2<TypeConfig> for Followers {
         &mut self,
         input: I,
         _: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<TypeConfig>>>>>
     where
         I: Stream<Item = Append> + OptionalSend + Unpin + 'static,
     {
@@ -81,11 +79,7 @@ impl RaftNetworkV2<TypeConfig> for Followers {
         Ok(VoteResponse::new(request.vote, None, true))
     }
 
-    async fn append_entries(
-        &mut self,
-        _: Append,
-        _: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    async fn append_entries(&mut self, _: Append, _: RPCOption) -> Rpc<AppendResult<TypeConfig>> {
         pending().await
     }
 
@@ -137,13 +131,13 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
     .await
     .unwrap();
     raft.run();
-    initialize(&raft, &log, [1, 2, 3].into()).await.unwrap();
+    initialize(&raft, [1, 2, 3].into()).await.unwrap();
     raft.wait(Some(LONG))
         .applied_index(Some(1), "it leads")
         .await
         .unwrap();
 
-    // 1. Both followers accept an entry and a heartbeat. Their replies are on the way.
+    // 1. Both followers accept an entry. Their replies are on the way.
     is_slow.store(true, Ordering::SeqCst);
     let proposal = Proposal {
         stamp: Stamp {
@@ -162,13 +156,10 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
         let (follower, request, deliver) = underway.recv().await.unwrap();
         old.extend((!request.entries.is_empty()).then_some((follower, deliver)));
     }
-    let acks = HeartbeatAcks::default();
-    let old_heartbeat = acks.begin(2, 1);
 
     // 2. The read begins. From here on no request reaches a follower.
-    let mut read = pin!(confirmed(&raft, &acks, LONG));
-    let mut unguarded = pin!(raft.get_read_linearizer(ReadPolicy::ReadIndex));
-    assert!((&mut read).now_or_never().is_none() && (&mut unguarded).now_or_never().is_none());
+    let mut read = pin!(confirmed(&raft, LONG));
+    assert!((&mut read).now_or_never().is_none());
     raft.with_raft_state(|_| ()).await.unwrap();
 
     // 3. One old reply commits the entry. The other one arrives after the commit notice was sent.
@@ -181,18 +172,19 @@ async fn replies_that_were_sent_before_a_read_do_not_confirm_it() {
             break;
         }
     }
-    drop(old);
-    acks.acknowledge(old_heartbeat);
-    assert!(
-        unguarded.await.is_ok(),
-        "openraft is fixed: `confirmed` is no longer needed"
-    );
+    let (late, _) = old.remove(0);
+    let has_replied = |now: &RaftMetrics<TypeConfig>| {
+        let matching = now.replication.as_ref().and_then(|all| all[&late]);
+        matching.is_some_and(|id| id.index == 2)
+    };
+    let wait = raft.wait(Some(LONG));
+    wait.metrics(has_replied, "it arrived").await.unwrap();
+    raft.with_raft_state(|_| ()).await.unwrap();
     assert!((&mut read).now_or_never().is_none(), "a stale read");
 
-    // 4. Only a new heartbeat of the same term confirms it.
-    acks.acknowledge(acks.begin(2, 7));
-    assert!((&mut read).now_or_never().is_none());
-    acks.acknowledge(acks.begin(3, 1));
+    // 4. Replies to requests that were sent after the read began confirm it.
+    is_slow.store(false, Ordering::SeqCst);
+    drop((lost, underway));
     assert_eq!(read.await.map(|entry| entry.index), Some(1));
 }
 
@@ -214,7 +206,7 @@ async fn a_cluster_is_initialized_only_once_its_first_entry_is_on_disk() {
     let raft = raft.await.unwrap();
     raft.run();
 
-    let mut initialized = pin!(initialize(&raft, &log, [1, 2, 3].into()));
+    let mut initialized = pin!(initialize(&raft, [1, 2, 3].into()));
     let early = tokio::time::timeout(Duration::from_secs(1), &mut initialized).await;
     assert!(early.is_err(), "it returned while the disk was stalled");
     held.run();
