@@ -11,7 +11,7 @@
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | retired: see [`CLUSTER_VERSION_1`] |
 //! | 2 | 0.2.0 | see [`crate::command::Action::cluster_version`] and [`crate::record::Record::cluster_version`] |
-//! | 3 | unreleased | see [`CLUSTER_VERSION_3`] |
+//! | 3 | 0.3.0 | see [`CLUSTER_VERSION_3`] |
 //!
 //! Existing encodings never change. A new feature adds a layout to `format/`, with a higher
 //! version. A changed rule applies from its version on.
