@@ -96,7 +96,7 @@ fn the_backup_of_each_release_is_restored() {
         node.start();
         let exchanges = exchanges(&node);
         let reads = exchanges.iter().filter(|exchange| {
-            let path = exchange["request"]["path"].as_str().unwrap();
+            let path = exchange["request"]["path"].as_str().unwrap_or_default();
             path.starts_with("/v1/locks?key=leased/") && exchange["request"]["bearer"] == API_KEY
         });
         let compared = reads.map(|read| {

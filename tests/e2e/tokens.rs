@@ -7,7 +7,7 @@ mod expiry;
 mod flood;
 mod issuer;
 mod issuers;
-mod key;
+pub(crate) mod key;
 mod restart;
 mod rfc_8725;
 mod rules;

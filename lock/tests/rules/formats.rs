@@ -23,7 +23,7 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats.txt");
 
 /// The highest cluster version of a release. No layout can be added at or below it: the nodes of
 /// that release would claim to support the layout, and fail to read it.
-const RELEASED: u8 = 2;
+const RELEASED: u8 = 3;
 
 /// The longest line for each kind: it has the most optional parts.
 #[derive(Default)]

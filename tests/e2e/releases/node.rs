@@ -13,7 +13,7 @@ use crate::harness::command::{Ended, run};
 use crate::harness::http::{Answer, Connection, Request};
 use crate::harness::ports::{Ports, redis_address};
 use crate::harness::process::{NodeProcess, evermind};
-use crate::harness::until;
+use crate::harness::{redis, until};
 
 pub(super) const API_KEY: &str =
     "evk_0000000000000000000000000000000000000000000000000000000000000000";
@@ -39,6 +39,8 @@ impl Node {
         );
         let mut arguments: Vec<OsString> = words.split(' ').map(OsString::from).collect();
         arguments.push(data.clone().into());
+        let redis = redis_address(http).to_string();
+        arguments.extend(["--redis-listen".into(), redis.into()]);
         Self {
             process: NodeProcess::new(1, http, data, log, arguments),
             peer,
@@ -47,12 +49,9 @@ impl Node {
         }
     }
 
-    /// Turns on the Redis listener for the next start, and returns its address.
-    pub(super) fn listen_for_redis(&mut self) -> SocketAddr {
+    pub(super) fn redis(&self) -> redis::Connection {
         let address = redis_address(self.process.http);
-        let arguments = ["--redis-listen".into(), address.to_string().into()];
-        self.process.arguments.extend(arguments);
-        address
+        redis::Connection::log_in(address, API_KEY, redis::REPLY_WITHIN).unwrap()
     }
 
     /// The parent of the data directory `data`, and the working directory of commands.
@@ -114,8 +113,15 @@ impl Node {
         run(command, WITHIN)
     }
 
-    /// Sends `{path, bearer, body?, idempotencyKey?}`, and returns `{status, body}`.
+    /// Sends `{path, bearer, body?, idempotencyKey?}`, and returns `{status, body}`. For `{redis}`,
+    /// sends that command, and returns the text of its reply.
     pub(super) fn respond(&self, request: &Value) -> Value {
+        if let Some(command) = request["redis"].as_str() {
+            return match self.redis().call(command) {
+                redis::Reply::Text(text) => text.into(),
+                other => panic!("{command}: {other:?}"),
+            };
+        }
         let path = request["path"].as_str().unwrap();
         let mut http = match request.get("body") {
             Some(body) => Request::json(path, body),

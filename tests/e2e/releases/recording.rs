@@ -8,16 +8,22 @@ use serde_json::{Value, json};
 
 use super::node::{ADMIN_TOKEN, API_KEY, Node};
 use super::tar;
+use crate::tokens::key::Key;
 
 /// Fields that depend on the time or the request, or that are prose.
-const UNSTABLE: [&str; 11] = [
+const UNSTABLE: &[&str] = &[
+    "clusterMs",
+    "completeSince",
+    "completeSinceMs",
     "delay",
     "detail",
+    "eventCursor",
     "expiresIn",
     "forecast",
     "heldFor",
     "maxHoldLeft",
     "message",
+    "now",
     "openFor",
     "requestId",
     "title",
@@ -25,7 +31,7 @@ const UNSTABLE: [&str; 11] = [
 ];
 
 /// Leases are long because cluster time continues at each start.
-const COMMANDS: [&str; 12] = [
+const COMMANDS: &[&str] = &[
     "lock acquire leased/plain --lease 24h --uuid plain --owner ann --metadata {\"job\":7}",
     "lock acquire leased/bounded --lease 12h --owner bob --max-hold 24h --lock-delay 5s --fifo",
     "lock acquire leased/shared --lease 24h --owner ann --shared",
@@ -37,7 +43,12 @@ const COMMANDS: [&str; 12] = [
     "lock acquire broken --lease 24h --uuid broken --owner ann",
     "lock break broken --yes --reason hangs",
     "lock acquire released --lease 24h --uuid released --owner ann",
-    "lock release released --uuid released",
+    "lock release released --uuid released --outcome failure --message disk-full",
+    "lock acquire --any-of leased/plain leased/member --lease 24h --owner ann",
+    "lock acquire leased/long --lease 300d --owner ann",
+    "lock acquire leased/endless --lease 1h --uuid endless --owner ann",
+    "lock extend leased/endless --uuid endless --lease forever",
+    "lock hold leased/hold --reason freeze --owner ann",
 ];
 
 pub(super) fn record(archive: &Path) {
@@ -100,7 +111,12 @@ fn populate(node: &Node) -> Vec<Value> {
     let scoped = key["apiKey"].as_str().unwrap();
     succeed(&acquire(scoped, "ci/build"));
 
-    let locks = ["plain", "bounded", "shared", "semaphore", "a", "b"];
+    let token = trust_token(node, licence["id"].as_str().unwrap());
+    succeed(&acquire(&token, "by-token"));
+    let set = json!({ "redis": "SET redis value NX PX 86400000" });
+    assert_eq!(node.respond(&set), "OK");
+
+    let locks = "plain bounded shared semaphore a b member long endless hold".split(' ');
     let reads = locks.map(|key| get(API_KEY, &format!("/v1/locks?key=leased/{key}")));
     let usage = format!("/admin/licences/{}/usage", licence["id"].as_str().unwrap());
     let release = |key: &str, uuid: &str| {
@@ -112,6 +128,9 @@ fn populate(node: &Node) -> Vec<Value> {
         get(API_KEY, "/v1/locks"),
         get(API_KEY, "/v1/sessions"),
         get(scoped, "/v1/locks?prefix=ci/"),
+        get(&token, "/v1/locks?key=by-token"),
+        get(API_KEY, "/v1/history?key=released"),
+        json!({ "redis": "GET redis" }),
         get(ADMIN_TOKEN, &usage),
         get(ADMIN_TOKEN, "/admin/audit"),
         multi_key,
@@ -122,7 +141,22 @@ fn populate(node: &Node) -> Vec<Value> {
         release("broken", "broken"),
         release("leased/plain", "plain"),
     ];
-    reads.into_iter().chain(others).collect()
+    reads.chain(others).collect()
+}
+
+/// Creates a trust rule in `licence`, and returns a token for it that expires in 2100.
+fn trust_token(node: &Node, licence: &str) -> String {
+    const ISSUER: &str = "https://issuer.invalid";
+    let key = Key::new("one", "ES256");
+    let jwks = json!({ "keys": [key.jwk()] }).to_string();
+    fs::write(node.dir().join("jwks"), jwks).unwrap();
+    node.run(&format!(
+        "keys create --licence {licence} --issuer {ISSUER} --audience evermind \
+         --subject repo:acme/* --claim ref=main --jwks jwks"
+    ));
+    let claims = json!({ "iss": ISSUER, "aud": "evermind", "sub": "repo:acme/app", "ref": "main",
+        "exp": 4_102_444_800_u64 });
+    key.sign(&claims)
 }
 
 fn remove_unstable(value: &mut Value) {

@@ -2,19 +2,18 @@
 
 use std::path::Path;
 
-use super::node::{API_KEY, Node};
+use super::node::Node;
 use super::{ARCHIVES, tar};
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply};
+use crate::harness::redis::Reply;
 use crate::redis::assert_error;
 
 #[test]
 fn locks_of_redis_clients_need_cluster_version_3() {
-    let mut node = Node::prepare();
+    let node = Node::prepare();
     let archive = Path::new(ARCHIVES).join("0.2.0.tar.gz");
     tar("-xz", &archive, node.dir(), &[]);
-    let address = node.listen_for_redis();
     node.start();
-    let mut redis = Connection::log_in(address, API_KEY, REPLY_WITHIN).unwrap();
+    let mut redis = node.redis();
     for command in ["SET new v NX PX 600000", "GET new", "DEL new"] {
         assert_error(&redis.call(command), "ERR", "evermind cluster upgrade");
     }

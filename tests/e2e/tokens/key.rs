@@ -41,14 +41,14 @@ enum Pair {
 }
 
 /// A private key for one algorithm.
-pub(super) struct Key {
+pub(crate) struct Key {
     id: String,
     algorithm: &'static str,
     pair: Pair,
 }
 
 impl Key {
-    pub(super) fn new(id: &str, algorithm: &'static str) -> Self {
+    pub(crate) fn new(id: &str, algorithm: &'static str) -> Self {
         let ecdsa = |curve| Pair::Ecdsa(EcdsaKeyPair::generate(curve).unwrap());
         let pair = match algorithm {
             "ES256" => ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING),
@@ -73,7 +73,7 @@ impl Key {
     }
 
     /// The public key as a JWK (RFC 7518, section 6).
-    pub(super) fn jwk(&self) -> Value {
+    pub(crate) fn jwk(&self) -> Value {
         let public = self.public();
         let parameters = match self.pair {
             // Two DER headers and a sign byte precede the modulus.
@@ -93,7 +93,7 @@ impl Key {
         json!({ "alg": self.algorithm, "kid": self.id, "typ": "JWT" })
     }
 
-    pub(super) fn sign(&self, claims: &Value) -> String {
+    pub(crate) fn sign(&self, claims: &Value) -> String {
         self.sign_with(&json!({}), claims)
     }
 
