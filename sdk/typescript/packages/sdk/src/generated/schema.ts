@@ -1054,8 +1054,8 @@ export interface paths {
         put?: never;
         /**
          * Add the first API key
-         * @description The key belongs to the built-in licence of the tenant `default`, and can acquire and read. The
-         *     request changes nothing if the key exists or was deleted, or if that licence was revoked.
+         * @description The key belongs to the built-in licence of the tenant `default`, and can acquire, read and hold.
+         *     The request changes nothing if the key exists or was deleted, or if that licence was revoked.
          */
         post: operations["addFirstApiKey"];
         delete?: never;
