@@ -44,7 +44,7 @@ function useLock(key) {
   /** @type {Holder[] | undefined} */
   const holders = isFree || lock?.delay !== undefined ? [] : lock && (lock.holders ?? [lock]);
   const reload = () => [view, queue, blockers].forEach((read) => read.reload());
-  return { lock, holders, readAt: view.at, queue, blockers: blockers.data, error: (isFree ? undefined : view.error) ?? queue.error, reload };
+  return { lock, holders, readAt: view.at, queue, blockers: blockers.data, blockersAt: blockers.at, error: (isFree ? undefined : view.error) ?? queue.error, reload };
 }
 
 /** @param {{ label: string, times: number[] }} props */
@@ -66,7 +66,7 @@ function merge(requests, current, since) {
 /** @param {ViewProps} props */
 export function Lock({ params }) {
   const name = params.get('key') ?? '';
-  const { lock, holders, readAt, queue, blockers, error, reload } = useLock(name);
+  const { lock, holders, readAt, queue, blockers, blockersAt, error, reload } = useLock(name);
   const range = rangeOf(params);
   const { skew = 0, ...history } = useRequests(name, range.to, reload);
   const statistics = useStatistics(name);
@@ -117,7 +117,7 @@ export function Lock({ params }) {
     ${canForce && lock?.limit !== undefined && html`<button onClick=${() => setDialog({ limit: lock.limit })}>Set limit</button>`}
     ${live.may('hold') && !lock?.hold && html`<button onClick=${() => setDialog({ hold: true })}>Place hold</button>`}
   `;
-  const why = waiting > 0 && !isElection && !lock?.hold && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} />`;
+  const why = waiting > 0 && !isElection && !lock?.hold && blockers && blockers.chain.length > 0 && !blockers.deadlocked && html`<${Why} blockers=${blockers} age=${now - blockersAt} />`;
   // A holder that waits for another lock is the news of the page, so the chain comes first.
   const isChained = blockers?.chain.some(({ depth }) => depth > 0);
   return html`<${Page} title=${name} above=${above} badge=${html`${badge}<span class="muted">${kind}</span>`} actions=${actions}>

@@ -9,16 +9,15 @@ import { Card, LockLink } from '../../ui/parts.js';
 
 const INDENT_MAX = 6;
 
-/** @param {{ blockers: Schemas['Blockers'] }} props */
-export function Why({ blockers: { chain, truncated, complete, deadlock } }) {
+/** `age` is the time since `blockers` was read. @param {{ blockers: Schemas['Blockers'], age: number }} props */
+export function Why({ blockers: { chain, truncated, complete, deadlock }, age }) {
   const step = (/** @type {Schemas['WaitEdge']} */ { key, depth, waiter, blocker }) => {
     const isHolder = blocker.fencingToken !== undefined;
-    const age = isHolder ? blocker.heldFor : blocker.waited;
     return html`<li class=${waiter && 'nested'} style=${{ marginLeft: `${Math.min(Math.max(depth - 1, 0), INDENT_MAX) * 22}px` }}>
       ${waiter
         ? html`which waits for <${LockLink} name=${key} />, ${isHolder ? 'held by ' : 'behind '}`
         : isHolder ? 'Held by ' : 'Reserved for '}
-      <${Party} party=${blocker} />${isHolder && age !== undefined && ` for ${duration(age)}`}
+      <${Party} party=${blocker} />${isHolder && blocker.heldFor !== undefined && ` for ${duration(blocker.heldFor + age)}`}
     </li>`;
   };
   const isPlain = complete && !truncated && chain.every(({ depth, blocker }) => depth === 0 && blocker.fencingToken !== undefined);

@@ -142,6 +142,19 @@ describe("the console's page of a lock", () => {
     await rows(page, 'Locks', KEY).getByText('On hold').waitFor();
   });
 
+  test("a blocker's age advances between two reads", async () => {
+    const tenant = await Tenant.create();
+    await tenant.hold('a', 'ann');
+    await tenant.queue('a', 'ben');
+    const page = await open(tenant.apiKey, 'lock?key=a');
+    const blocker = page.getByRole('listitem').filter({ hasText: 'Held by' });
+    await blocker.waitFor();
+    await page.route('**/blockers?*', () => undefined);
+    // A read that is under way can change the text once.
+    const texts = new Set<string>();
+    await until('the age advances', async () => texts.add(await blocker.innerText()).size > 2);
+  });
+
   test('names a deadlock of two sessions, and not a plain wait', async () => {
     const tenant = await Tenant.create();
     const ann = await tenant.holdInSession('a', 'ann');
