@@ -54,6 +54,20 @@ async fn a_window_of_requests_is_sent_ahead_and_no_more() {
 }
 
 #[tokio::test]
+async fn an_empty_log_has_lost_nothing() {
+    let (one, two) = pair().await;
+    two.node.conflict_at.store(0, Ordering::Relaxed);
+    let mut request = append(1);
+    request.prev_log_id = None;
+    request.entries[0].log_id = log_id(0, 0);
+    let mut network = one.network(2).await;
+    let replies = network.stream_append(stream::iter([request]), option());
+    let reply = replies.await.unwrap().next().await.unwrap();
+    let conflict = StreamAppendError::Conflict(log_id(0, 0));
+    assert_eq!(reply.unwrap(), Err(conflict.into()));
+}
+
+#[tokio::test]
 async fn a_conflict_ends_its_stream_and_not_the_next() {
     let (one, two) = pair().await;
     two.node.conflict_at.store(5, Ordering::Relaxed);

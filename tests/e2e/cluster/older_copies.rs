@@ -49,6 +49,16 @@ fn is_refused(cluster: &TestCluster, id: u64) {
 
 /// The only node with the newest entries is down, so only the third node can detect the rollback.
 #[test]
+fn the_empty_followers_of_a_new_cluster_are_not_older_copies() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    for id in cluster.running() {
+        let log = cluster.node(id).log_text();
+        assert!(!log.contains("older copy"), "{log}");
+    }
+}
+
+#[test]
 fn a_node_does_not_run_on_an_older_copy() {
     let cluster = TestCluster::start();
     let (leader, followers) = (cluster.leader(), cluster.followers());

@@ -53,7 +53,7 @@ impl<S> PeerNetworkFactory<S> {
             client: self.client.clone(),
             target,
             heartbeats,
-            acknowledged: 0,
+            acknowledged: None,
             snapshots: PhantomData,
         }
     }
@@ -80,7 +80,7 @@ pub struct PeerNetwork<S> {
     target: NodeId,
     heartbeats: bool,
     /// The highest log index that the peer has acknowledged to this leader in this term.
-    acknowledged: u64,
+    acknowledged: Option<u64>,
     snapshots: PhantomData<fn() -> S>,
 }
 
@@ -238,14 +238,16 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
             let replies = replies.map(move |reply| {
                 let reply = reply.map_err(|error| self.append_error(error))?;
                 match &reply {
-                    Ok(Some(id)) => self.acknowledged = self.acknowledged.max(id.index),
+                    Ok(Some(id)) => self.acknowledged = self.acknowledged.max(Some(id.index)),
                     Err(StreamAppendError::HigherVote(vote)) => {
                         check_reply_vote(*vote, term.load(Ordering::Relaxed))?;
                     }
-                    Err(StreamAppendError::Conflict(id)) if id.index <= self.acknowledged => {
-                        return Err(self.reverted(self.acknowledged));
+                    Err(StreamAppendError::Conflict(id)) => {
+                        if let Some(index) = self.acknowledged.filter(|index| id.index <= *index) {
+                            return Err(self.reverted(index));
+                        }
                     }
-                    Ok(None) | Err(StreamAppendError::Conflict(_)) => {}
+                    Ok(None) => {}
                 }
                 Ok(reply.map_err(Into::into))
             });
