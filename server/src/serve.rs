@@ -258,6 +258,7 @@ async fn serve(
     systemd::stopping();
     tracing::info!("stopping: transferring leadership, then finishing open requests");
     let stop = async {
+        node.stop_campaigning();
         node.transfer_leadership().await;
         let _ = close.send(());
         while servers.join_next().await.is_some() {}

@@ -29,6 +29,19 @@ fn a_transfer_to_a_dead_node_causes_no_election() {
 }
 
 #[test]
+fn a_stopping_leader_is_not_elected_again_if_its_successor_is_dead() {
+    let cluster = TestCluster::start();
+    cluster.await_members_recorded();
+    let leader = cluster.leader();
+    // Of two followers with the same log, the one with the higher id is the successor.
+    cluster.kill(cluster.followers().into_iter().max().unwrap());
+    cluster.terminate(leader, Duration::from_mins(1)).unwrap();
+    let log = cluster.node(leader).log_text();
+    let (_, stopping) = log.split_once("stopping: transferring").unwrap();
+    assert!(!stopping.contains("leader=Local"), "{stopping}");
+}
+
+#[test]
 fn a_lost_member_is_replaced_although_the_leader_keeps_changing() {
     // Long enough for the promotion of a learner, and shorter than the silence of a lost member.
     const TERM: Duration = Duration::from_secs(24);

@@ -8,6 +8,12 @@ use crate::node::leader::transfer::{TRANSFER_MAX, transfer};
 use crate::node::shared::LeaderHint;
 
 impl Node {
+    /// Keeps this node from starting any further election, because it is about to stop. Otherwise a
+    /// leader whose successor is slow to take over is elected again.
+    pub fn stop_campaigning(&self) {
+        self.inner.state.leadership.stopping.send_replace(true);
+    }
+
     /// If this node is the leader, transfers leadership to the voter with the longest log (voters
     /// with leader priority 0 come last). Waits up to 3 s for the election; a failure is logged.
     pub async fn transfer_leadership(&self) {

@@ -1,7 +1,8 @@
 //! Decides whether this node may start an election.
 //!
-//! A node with a stalled disk never campaigns. A node with leader priority 0 delays its candidacy,
-//! so that the others campaign first. The target of a leadership transfer campaigns regardless.
+//! A node that is stopping, or has a stalled disk, never campaigns. A node with leader priority 0
+//! delays its candidacy, so that the others campaign first. The target of a leadership transfer
+//! campaigns regardless.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// leader priority.
 pub(crate) async fn run(leadership: Arc<Leadership>, raft: Raft, timing: Timing, preference: u8) {
     let mut disk_stalled = leadership.disk_stalled.subscribe();
+    let mut stopping = leadership.stopping.subscribe();
     loop {
         let delay = match preference {
             0 => remaining_delay(&raft, timing).await,
@@ -31,11 +33,12 @@ pub(crate) async fn run(leadership: Arc<Leadership>, raft: Raft, timing: Timing,
         let Ok(delay) = delay else {
             return;
         };
-        let is_stalled = *disk_stalled.borrow_and_update();
-        raft.runtime_config().elect(delay.is_zero() && !is_stalled);
+        let is_fit = !*disk_stalled.borrow_and_update() && !*stopping.borrow_and_update();
+        raft.runtime_config().elect(is_fit && delay.is_zero());
         tokio::select! {
             biased;
             _ = disk_stalled.changed() => {}
+            _ = stopping.changed() => {}
             () = sleep(delay.max(CHECK_EVERY)), if preference == 0 => {}
         }
     }

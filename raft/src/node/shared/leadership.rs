@@ -22,6 +22,8 @@ pub(crate) struct Leadership {
     pub(crate) in_doubt: Notify,
     /// True while a write to the data directory is stalled: see `tasks::disk_stall`.
     pub(crate) disk_stalled: watch::Sender<bool>,
+    /// True once this node is about to stop.
+    pub(crate) stopping: watch::Sender<bool>,
 }
 
 impl Leadership {
