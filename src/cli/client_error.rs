@@ -73,10 +73,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             (of_code(problem.code).0, RESERVED)
         }
         Error::Refused(problem) if problem.is_outside_prefix => (REFUSED, OUTSIDE_PREFIX),
-        // Released nodes have no code for this. The command sends no field that its own release lacks.
-        Error::Refused(problem) if problem.message.contains("is not a field of this request") => {
-            (USAGE, OLDER_NODE)
-        }
+        Error::Refused(_) if is_from_older_node(&error) => (USAGE, OLDER_NODE),
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
@@ -104,6 +101,16 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         message = format!("{message} (request {id})");
     }
     Failure::new(message).hint(hint).code(code)
+}
+
+/// Returns `true` if a node does not know a field or a query parameter of the request. Released nodes
+/// have no code for this, and the command sends nothing that its own release lacks.
+pub(crate) fn is_from_older_node(error: &Error) -> bool {
+    let texts = [
+        "is not a field of this request",
+        "unknown parameter in the query",
+    ];
+    matches!(error, Error::Refused(problem) if texts.iter().any(|text| problem.message.contains(text)))
 }
 
 /// Works like [`to_failure`], for a command that needs the permission `force`.
