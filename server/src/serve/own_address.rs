@@ -193,7 +193,8 @@ fn waiting(unresolved: &[PeerAddress]) -> String {
     };
     format!(
         "this node does not know its own address: no seed and no admitted name resolves to this \
-         machine{dns}; hint: to add this machine, run `evermind cluster add NAME`; behind NAT, set --name"
+         machine{dns}; hint: to add this machine, run `evermind cluster add NAME`; behind NAT, set --name; \
+         after a restore or a recovery, add this machine to the seeds of every node"
     )
 }
 

@@ -137,7 +137,9 @@ impl Report {
             say!(
                 "next: run `evermind serve --config node.toml` on every machine, as before, with {dir} as the data directory of this one"
             );
-            say!("the other nodes need empty data directories, and rejoin by themselves");
+            say!(
+                "the other nodes need empty data directories, and rejoin by themselves if this machine is among the seeds of every node"
+            );
         }
         Ok(ExitCode::SUCCESS)
     }
