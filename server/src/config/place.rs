@@ -31,7 +31,10 @@ impl Place {
             advertise_peer: None,
         };
         if place.seeds.is_empty() {
-            return Err(missing("--seeds"));
+            return Err(missing("--seeds").hint(
+                "for an existing cluster, list the peer addresses of its members; for a new one, `evermind init \
+                 HOST...` writes a file for --config; to start a local cluster, run `evermind dev`",
+            ));
         }
         if settings.advertise_peer.is_some() || !place.may_have_moved() {
             place.advertise_peer = known_address(settings)?.map(|found| found.to_string());

@@ -119,7 +119,9 @@ impl Goal<'_> {
         let member = |id| info.members.iter().find(|member| member.id == id);
         let newest = |name: &String| info.members.iter().rfind(|member| member.name == *name);
         let absent = |name: &String| {
-            format!("{name} has not joined yet: start it with `evermind serve --config node.toml`")
+            format!(
+                "{name} has not joined yet: start it with `evermind serve --config node.toml`; if it is running, its log has the reason"
+            )
         };
         // A response may predate the change, so check that it reports the new target role.
         let lacks = |id, role: &WantedRole| match member(id) {

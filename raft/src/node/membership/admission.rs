@@ -142,8 +142,8 @@ impl Admission for PeerAdmission {
                 if self.directory.log_throttle.allow(node, "too old") {
                     tracing::warn!(
                         node,
-                        "a node's binary does not support the cluster version; hint: `evermind cluster` shows the versions. \
-                         A development build before 0.2.0 does not support version 2, although it reports so"
+                        "a node's binary does not support the cluster version; hint: restart that node with the \
+                         newer binary; `evermind cluster` shows the versions"
                     );
                 }
             }
