@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{
-    Bytewise, FakeAdmission, FakeNode, Shared, append, command, config, identity,
+    Bytewise, FakeAdmission, FakeNode, Shared, append, command, config, identity, until,
 };
 
 fn bounds() -> PeerConfig {
@@ -229,4 +229,22 @@ async fn a_command_that_was_underway_for_too_long_is_rejected() {
     client.forward(2, &command(31)).await.unwrap();
     let taken = node.forwarded.lock().unwrap();
     assert_eq!((taken.len(), taken.last()), (accepted + 2, Some(&31)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_connection_that_is_silent_is_replaced_before_a_request_needs_it() {
+    let bounds = PeerConfig {
+        keepalive: Duration::from_mins(1),
+        idle: Duration::from_mins(2),
+        ..config()
+    };
+    let line = cuttable(&bounds);
+    let mut factory = PeerNetworkFactory::<Bytewise>::new(line.client.clone());
+    let _network = factory.new_client(2, &EmptyNode {}).await;
+    let dialed = || line.client.endpoint().stats().snapshot().dialed;
+    until("all three are connected", || dialed() == 3).await;
+    line.cut.store(true, Ordering::Relaxed);
+    sleep(2 * bounds.stall).await;
+    line.cut.store(false, Ordering::Relaxed);
+    until("all three are replaced", || dialed() == 6).await;
 }

@@ -109,6 +109,8 @@ pub(super) async fn connect<P: OutboundProtocol>(
     liveness.record(Instant::now());
     let (writer, write) = FrameWriter::new(writer, P::QUEUE_FRAMES, endpoint.config.write);
     let activity = Arc::<Activity>::default();
+    // The handshake's last message has no reply. If it is stuck, a ping finds that before a request.
+    activity.note();
     let protocol = Arc::new(P::open(RequestSender {
         writer: writer.clone(),
         activity: activity.clone(),
