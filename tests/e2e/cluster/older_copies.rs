@@ -47,7 +47,6 @@ fn is_refused(cluster: &TestCluster, id: u64) {
     assert!(cluster.log_says(id, "hint: ", SOON));
 }
 
-/// The only node with the newest entries is down, so only the third node can detect the rollback.
 #[test]
 fn the_empty_followers_of_a_new_cluster_are_not_older_copies() {
     let cluster = TestCluster::start();
@@ -58,6 +57,7 @@ fn the_empty_followers_of_a_new_cluster_are_not_older_copies() {
     }
 }
 
+/// The only node with the newest entries is down, so only the third node can detect the rollback.
 #[test]
 fn a_node_does_not_run_on_an_older_copy() {
     let cluster = TestCluster::start();
