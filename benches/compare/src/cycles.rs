@@ -31,9 +31,7 @@ pub(crate) async fn measure(
         Kind::Consul => on::<Consul>(plan, round, group, setup, report).await,
         Kind::Postgres => on::<Postgres>(plan, round, group, setup, report).await,
         Kind::Limit => on::<Limit>(plan, round, group, setup, report).await,
-        Kind::Etcd | Kind::EtcdHttp | Kind::Etcd35 => {
-            on::<Etcd>(plan, round, group, setup, report).await
-        }
+        Kind::Etcd | Kind::EtcdHttp => on::<Etcd>(plan, round, group, setup, report).await,
         Kind::Zookeeper | Kind::ZookeeperNosync => {
             on::<Zookeeper>(plan, round, group, setup, report).await
         }

@@ -66,9 +66,9 @@ struct Plan {
         default_value = "cycles"
     )]
     parts: Vec<Part>,
-    /// The etcd 3.5 binary, for the row etcd-3.5
-    #[arg(long = "etcd-3-5", value_name = "FILE")]
-    etcd_3_5: Option<PathBuf>,
+    /// An etcd binary to use instead of Debian's
+    #[arg(long, value_name = "FILE")]
+    etcd: Option<PathBuf>,
     /// The Consul binary, for the row consul
     #[arg(long, value_name = "FILE")]
     consul: Option<PathBuf>,

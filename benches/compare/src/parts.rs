@@ -63,7 +63,7 @@ async fn values(
 ) -> Result<Option<Vec<f64>>> {
     match setup.kind.servers() {
         Kind::Evermind => of_replicated::<Evermind>(part, plan, setup, report).await,
-        Kind::Etcd | Kind::Etcd35 => of_replicated::<Etcd>(part, plan, setup, report).await,
+        Kind::Etcd => of_replicated::<Etcd>(part, plan, setup, report).await,
         Kind::Zookeeper | Kind::ZookeeperNosync => {
             of_replicated::<Zookeeper>(part, plan, setup, report).await
         }

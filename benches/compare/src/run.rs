@@ -14,8 +14,9 @@ use crate::{Plan, cycles, parts};
 
 /// Runs all measurements, prints them and writes them to `compare.json`.
 pub(crate) async fn all(plan: &Plan) -> Result<()> {
-    let (etcd_3_5, consul) = (plan.etcd_3_5.as_deref(), plan.consul.as_deref());
-    let program = |kind: Kind| kind.program(&plan.bench.evermind, etcd_3_5, consul);
+    let etcd = plan.etcd.as_deref();
+    let consul = plan.consul.as_deref();
+    let program = |kind: Kind| kind.program(&plan.bench.evermind, etcd, consul);
     let (groups, not_measured) = groups(&plan.only, program)?;
     for row in &not_measured {
         eprintln!("not measured: {row}");

@@ -18,7 +18,7 @@ const LEGEND: (i32, i32) = (250, 22);
 const FONT: (&str, u32) = ("sans-serif", 18);
 /// The rows that are shown: the services whose locks are on disk. People with colour blindness can
 /// tell their colours apart (Okabe and Ito, 2008).
-const ROWS: [(Kind, &str, RGBColor); 6] = [
+const ROWS: [(Kind, &str, RGBColor); 5] = [
     (Kind::Evermind, "Evermind", RGBColor(0, 114, 178)),
     (
         Kind::Redlock,
@@ -26,8 +26,7 @@ const ROWS: [(Kind, &str, RGBColor); 6] = [
         RGBColor(204, 121, 167),
     ),
     (Kind::Zookeeper, "ZooKeeper", RGBColor(0, 158, 115)),
-    (Kind::Etcd35, "etcd 3.5", RGBColor(213, 94, 0)),
-    (Kind::Etcd, "etcd 3.4", RGBColor(230, 159, 0)),
+    (Kind::Etcd, "etcd", RGBColor(213, 94, 0)),
     (Kind::Consul, "Consul", RGBColor(90, 90, 90)),
 ];
 
@@ -151,10 +150,10 @@ mod tests {
         let samples = [
             sample(Kind::Evermind, 1, 1500.0),
             sample(Kind::Evermind, 2, 1700.0),
-            sample(Kind::Etcd35, 1, 900.0),
+            sample(Kind::Etcd, 1, 900.0),
         ];
         let svg = svg(&samples).expect("drawn");
-        for text in ["Evermind", "etcd 3.5", "cycles per second", "p99"] {
+        for text in ["Evermind", "etcd", "cycles per second", "p99"] {
             assert!(svg.contains(text), "{text}: {svg}");
         }
         assert!(!svg.contains("Redlock") && !svg.contains("NaN"), "{svg}");

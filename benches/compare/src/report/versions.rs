@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
 use crate::groups::Group;
 use crate::systems::Kind;
@@ -30,16 +30,7 @@ pub(crate) fn of(groups: &[Group]) -> Result<BTreeMap<&'static str, String>> {
                 versions.insert("PostgreSQL", first_line(&group.program, &["--version"])?);
             }
             Kind::Etcd | Kind::EtcdHttp => {
-                versions.insert("etcd", package("etcd-server")?);
-            }
-            Kind::Etcd35 => {
-                let version = first_line(&group.program, &["--version"])?;
-                ensure!(
-                    version.contains(" 3.5."),
-                    "{} reports `{version}`\nhint: --etcd-3-5 names an etcd 3.5 server",
-                    group.program.display()
-                );
-                versions.insert("etcd 3.5", version);
+                versions.insert("etcd", first_line(&group.program, &["--version"])?);
             }
             Kind::Zookeeper | Kind::ZookeeperNosync => {
                 versions.insert("ZooKeeper", package("zookeeper")?);

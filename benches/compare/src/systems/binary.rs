@@ -11,33 +11,33 @@ impl Kind {
     pub(crate) fn program(
         self,
         evermind: &Path,
-        etcd_3_5: Option<&Path>,
+        etcd: Option<&Path>,
         consul: Option<&Path>,
     ) -> Result<PathBuf> {
         let debian =
             |package: &str| format!("install Debian's package {package}, and disable its service");
         let (program, hint) = match self.servers() {
             Self::Limit => return std::env::current_exe().context("locating this binary"),
-            Self::Etcd35 => (
-                etcd_3_5.context(
-                    "etcd 3.5 is not in Debian\n\
-                     hint: --etcd-3-5 names its binary; docs/internals/benchmarks.md explains where to get it",
-                )?,
-                "--etcd-3-5 names an etcd 3.5 server".to_owned(),
-            ),
             Self::Consul => (
                 consul.context("Consul is not in Debian\nhint: --consul names its binary")?,
                 "--consul names the binary of Consul".to_owned(),
             ),
             Self::Postgres => (postgres::PROGRAM.as_ref(), debian("postgresql-15")),
-            Self::Etcd | Self::EtcdHttp => (etcd::PROGRAM.as_ref(), debian("etcd-server")),
+            Self::Etcd | Self::EtcdHttp => (
+                etcd.unwrap_or(etcd::PROGRAM.as_ref()),
+                format!("--etcd names the binary; or {}", debian("etcd-server")),
+            ),
             Self::Zookeeper | Self::ZookeeperNosync => {
                 (zookeeper::JAR.as_ref(), debian("zookeeper"))
             }
             Self::Redlock | Self::RedlockShared | Self::RedlockEverysec | Self::RedlockMemory => {
                 (redlock::PROGRAM.as_ref(), debian("redis-server"))
             }
-            Self::Evermind | Self::EvermindLeader | Self::EvermindRaw | Self::EvermindShared | Self::EvermindUnbatched => (
+            Self::Evermind
+            | Self::EvermindLeader
+            | Self::EvermindRaw
+            | Self::EvermindShared
+            | Self::EvermindUnbatched => (
                 evermind,
                 "--evermind names a release build; `cargo xtask bench --compare` builds it"
                     .to_owned(),
@@ -56,15 +56,12 @@ mod tests {
 
     #[test]
     fn a_program_that_is_not_there_has_a_hint() {
-        let program = |kind: Kind, etcd| kind.program("/no/evermind".as_ref(), etcd, None);
-        for (kind, etcd) in [
-            (Kind::EvermindRaw, None),
-            (Kind::Etcd35, None),
-            (Kind::Etcd35, Some("/no/etcd".as_ref())),
-        ] {
-            let error = program(kind, etcd).unwrap_err().to_string();
-            assert!(error.contains("\nhint: --e"), "{error}");
+        let etcd = Some("/no/etcd".as_ref());
+        let program = |kind: Kind| kind.program("/no/evermind".as_ref(), etcd, None);
+        for kind in [Kind::EvermindRaw, Kind::Etcd, Kind::Consul] {
+            let error = program(kind).unwrap_err().to_string();
+            assert!(error.contains("\nhint: --"), "{error}");
         }
-        assert!(program(Kind::Limit, None).is_ok());
+        assert!(program(Kind::Limit).is_ok());
     }
 }

@@ -22,10 +22,6 @@ pub(crate) enum Kind {
     Etcd,
     /// etcd over its JSON gateway
     EtcdHttp,
-    /// etcd 3.5 over gRPC; --etcd-3-5 names its binary
-    #[serde(rename = "etcd-3.5")]
-    #[value(name = "etcd-3.5")]
-    Etcd35,
     /// `ZooKeeper`: an ephemeral node is created and deleted
     Zookeeper,
     /// `ZooKeeper` with `forceSync=no`: not durable
@@ -46,7 +42,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// All rows in the order of the table.
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Evermind,
         Self::EvermindLeader,
         Self::EvermindRaw,
@@ -55,7 +51,6 @@ impl Kind {
         Self::Limit,
         Self::Etcd,
         Self::EtcdHttp,
-        Self::Etcd35,
         Self::Zookeeper,
         Self::ZookeeperNosync,
         Self::Consul,
@@ -77,7 +72,6 @@ impl Kind {
             Self::Limit => "limit",
             Self::Etcd => "etcd",
             Self::EtcdHttp => "etcd-http",
-            Self::Etcd35 => "etcd-3.5",
             Self::Zookeeper => "zookeeper",
             Self::ZookeeperNosync => "zookeeper-nosync",
             Self::Consul => "consul",
@@ -100,7 +94,6 @@ impl Kind {
             Self::Limit => "the bare limit (no consensus, no locks)",
             Self::Etcd => "etcd, gRPC",
             Self::EtcdHttp => "etcd, HTTP/JSON",
-            Self::Etcd35 => "etcd 3.5, gRPC",
             Self::Zookeeper => "ZooKeeper",
             Self::ZookeeperNosync => "ZooKeeper, forceSync=no (not durable)",
             Self::Consul => "Consul",
