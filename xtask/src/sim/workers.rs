@@ -176,15 +176,17 @@ fn worker(batch: &Batch<'_>, from: u64, count: u64, mut each: impl FnMut(Line)) 
             }
         }
     });
+    let flag = if batch.regions { " --regions" } else { "" };
     for seed in from..from + count {
+        let hint = format!("hint: cargo xtask sim{flag} --seed {seed}");
         let line = match received.recv_timeout(SILENCE_MAX) {
             Ok(line) => line,
             Err(RecvTimeoutError::Timeout) => bail!(
-                "seed {seed} had no result for {} s\nhint: cargo xtask sim --seed {seed}",
+                "seed {seed} had no result for {} s\n{hint}",
                 SILENCE_MAX.as_secs()
             ),
             Err(RecvTimeoutError::Disconnected) => {
-                bail!("the simulator exited at seed {seed}\nhint: cargo xtask sim --seed {seed}")
+                bail!("the simulator exited at seed {seed}\n{hint}")
             }
         };
         each(serde_json::from_str(&line).with_context(|| format!("reading {line}"))?);
