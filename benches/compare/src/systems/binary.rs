@@ -58,9 +58,13 @@ mod tests {
     fn a_program_that_is_not_there_has_a_hint() {
         let etcd = Some("/no/etcd".as_ref());
         let program = |kind: Kind| kind.program("/no/evermind".as_ref(), etcd, None);
-        for kind in [Kind::EvermindRaw, Kind::Etcd, Kind::Consul] {
+        for (kind, flag) in [
+            (Kind::EvermindRaw, "--evermind"),
+            (Kind::Etcd, "--etcd"),
+            (Kind::Consul, "--consul"),
+        ] {
             let error = program(kind).unwrap_err().to_string();
-            assert!(error.contains("\nhint: --"), "{error}");
+            assert!(error.contains(&format!("\nhint: {flag} ")), "{error}");
         }
         assert!(program(Kind::Limit).is_ok());
     }
