@@ -124,7 +124,7 @@ impl Sim {
             regions: self.regions,
             until,
         };
-        let flag = if self.regions { " --regions" } else { "" };
+        let command = batch.command();
         eprintln!("starting at seed {from}");
         let mut summary = Summary::default();
         let started = Instant::now();
@@ -132,7 +132,7 @@ impl Sim {
         let mut each = |line: Line, summary: &mut Summary| {
             if !line.clean {
                 eprintln!("seed {}: {}", line.seed, line.findings());
-                eprintln!("  hint: cargo xtask sim{flag} --seed {}", line.seed);
+                eprintln!("  hint: {command} --seed {}", line.seed);
             }
             summary.add(&line);
             if reported.elapsed() > Duration::from_secs(10) {
@@ -160,7 +160,7 @@ impl Sim {
             println!("{}", summary.text());
         }
         let seeds = summary.seeds;
-        eprintln!("to replay: cargo xtask sim{flag} --from {from} --seeds {seeds}");
+        eprintln!("to replay: {command} --from {from} --seeds {seeds}");
         Ok(summary.found.is_empty() && summary.unreached().next().is_none())
     }
 }

@@ -108,6 +108,17 @@ pub(crate) struct Batch<'a> {
     pub(crate) until: Option<Instant>,
 }
 
+impl Batch<'_> {
+    /// Returns the command that simulates the same kind of cluster, without its seeds.
+    pub(crate) fn command(&self) -> &'static str {
+        if self.regions {
+            "cargo xtask sim --regions"
+        } else {
+            "cargo xtask sim"
+        }
+    }
+}
+
 /// Runs seeds on as many workers as there are cores. Passes each result to `each` as it arrives.
 pub(crate) fn run_seeds(batch: &Batch<'_>, mut each: impl FnMut(Line)) -> Result<()> {
     let workers = thread::available_parallelism().map_or(1, usize::from);
@@ -176,9 +187,8 @@ fn worker(batch: &Batch<'_>, from: u64, count: u64, mut each: impl FnMut(Line)) 
             }
         }
     });
-    let flag = if batch.regions { " --regions" } else { "" };
     for seed in from..from + count {
-        let hint = format!("hint: cargo xtask sim{flag} --seed {seed}");
+        let hint = format!("hint: {} --seed {seed}", batch.command());
         let line = match received.recv_timeout(SILENCE_MAX) {
             Ok(line) => line,
             Err(RecvTimeoutError::Timeout) => bail!(
