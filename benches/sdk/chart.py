@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the chart of the README as SVG, from a page with the tables that main.mjs prints.
 
-Usage: benches/sdk/chart.py docs/internals/lab/2026-12-29-accepted-releases.md > docs/pictures/waits.svg
+Usage: benches/sdk/chart.py docs/internals/lab/2026-12-30-client-libraries.md > docs/pictures/waits.svg
 """
 
 import sys
