@@ -95,7 +95,7 @@ pub struct Report {
     pub starts: u64,
     /// Simulated time, in microseconds.
     pub simulated_us: u64,
-    /// Time from the last fault until the cluster had recovered, in microseconds.
+    /// Time from the end of the faults to the end of the run, in microseconds.
     pub healed_us: u64,
     /// Total time without faults, in which the latency limits applied, in microseconds.
     pub healthy_us: u64,

@@ -32,7 +32,8 @@ pub(crate) struct Summary {
     starts: u64,
     stopped_by_their_disk: u64,
     unsynced_at_power_cuts: u64,
-    slowest_heal_ms: u64,
+    /// The longest time from the end of a seed's faults to the end of its run.
+    after_faults_ms: u64,
     effects: BTreeMap<String, u64>,
     /// Actions, outcomes, client behaviours and faults. Required ones start with a count of 0.
     reached: BTreeMap<String, u64>,
@@ -64,7 +65,7 @@ impl Summary {
         self.starts += line.starts;
         self.stopped_by_their_disk += line.stopped;
         self.unsynced_at_power_cuts += line.unsynced_at_cuts;
-        self.slowest_heal_ms = self.slowest_heal_ms.max(line.healed_us / 1_000);
+        self.after_faults_ms = self.after_faults_ms.max(line.healed_us / 1_000);
         for (sum, more) in [
             (&mut self.effects, &line.effects),
             (&mut self.reached, &line.reached),
@@ -133,7 +134,10 @@ impl Summary {
                     self.unsynced_at_power_cuts
                 ),
             ),
-            ("slowest heal", format!("{} ms", self.slowest_heal_ms)),
+            (
+                "after the faults",
+                format!("a run went on for at most {} ms", self.after_faults_ms),
+            ),
             ("network", sums(&self.effects)),
             ("reached", sums(&self.reached)),
             ("violations", self.violations.to_string()),
