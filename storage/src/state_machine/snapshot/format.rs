@@ -299,6 +299,7 @@ impl<'a> SnapshotReader<'a> {
         if bytes > FRAME_BYTES_MAX {
             return Err(self.damaged("frame too large"));
         }
+        self.require(bytes)?;
         let mut payload = std::mem::take(&mut self.payload);
         payload.resize(bytes, 0);
         self.read(&mut payload)?;
@@ -310,10 +311,16 @@ impl<'a> SnapshotReader<'a> {
         Ok(kind)
     }
 
-    fn read(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
-        if bytes.len() as u64 > self.len - self.offset {
+    /// Fails unless the rest of the file has this many bytes.
+    fn require(&self, bytes: usize) -> Result<(), SnapshotError> {
+        if bytes as u64 > self.len - self.offset {
             return Err(self.damaged("truncated file"));
         }
+        Ok(())
+    }
+
+    fn read(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
+        self.require(bytes.len())?;
         read_exact_at(self.file, bytes, self.offset)?;
         self.offset += bytes.len() as u64;
         Ok(())
