@@ -394,8 +394,10 @@ impl<'de> Visitor<'de> for ActionVisitor {
             },
             Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
             Tag::Initialize | Tag::InitializeAt => Action::Initialize(Initialize {
-                cluster_version: next_if(matches!(tag, Tag::InitializeAt), f)?
-                    .unwrap_or(CLUSTER_VERSION_2),
+                cluster_version: match tag {
+                    Tag::Initialize => CLUSTER_VERSION_2,
+                    _ => read_initial_version(f)?,
+                },
                 global_prefix: next(f)?,
                 members: next(f)?,
                 first_token: next(f)?,
@@ -428,6 +430,16 @@ fn read_session<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<SessionCommand, A::
             StepTag::Close => SessionStep::Close,
         },
     })
+}
+
+/// Decodes the cluster version of [`Tag::InitializeAt`]. That layout is never written with a version
+/// below 3, and such a version would change when the action is encoded again.
+fn read_initial_version<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<ClusterVersion, A::Error> {
+    let version = next(f)?;
+    if version < CLUSTER_VERSION_3 {
+        return Err(Error::custom("this layout needs cluster version 3"));
+    }
+    Ok(version)
 }
 
 /// Decodes the next field if `is_stored`, for fields that an older format version lacks.

@@ -125,3 +125,13 @@ impl Samples {
         }
     }
 }
+
+/// Found by the fuzz target `peer_frames`: version 0 became 2 when the action was encoded again.
+#[test]
+fn the_initialization_of_version_3_cannot_name_an_older_version() {
+    let at = |version: u8| read::<Action>(&format!("28{version:02x}00001003"));
+    assert_eq!(at(3).unwrap().cluster_version(), 3);
+    for version in 0..3 {
+        assert!(at(version).is_err(), "version {version}");
+    }
+}
