@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{ApplyBudget, LockTable};
 use crate::audit::AuditEvent;
-use crate::cluster_version::CLUSTER_VERSION_MIN;
+use crate::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
@@ -47,6 +47,9 @@ pub enum RestoreError {
     /// The table belongs to a cluster at this version, whose rules this release does not have.
     #[error("cluster version {0} is no longer supported")]
     TooOld(u8),
+    /// The table belongs to a cluster at this version, whose rules only a later release can have.
+    #[error("cluster version {0} is above the highest supported version, {CLUSTER_VERSION_MAX}")]
+    TooNew(u8),
     /// A record's type or node id does not match its key.
     #[error("a record's type or node id does not match its key: {0:?}")]
     Misnamed(Box<RecordKey>),
@@ -293,6 +296,9 @@ impl LockTable {
             return Err(RestoreError::NoMeta);
         }
         let settings = &mut view.meta.cluster;
+        if settings.cluster_version > CLUSTER_VERSION_MAX {
+            return Err(RestoreError::TooNew(settings.cluster_version));
+        }
         if settings.cluster_version < CLUSTER_VERSION_MIN {
             if settings.global_prefix.is_some() {
                 return Err(RestoreError::TooOld(settings.cluster_version));

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::{LockTable, RestoreError};
 use evermind_storage::codec::{self, Unsupported};
@@ -101,6 +102,18 @@ fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
         assert_eq!(table.cluster_version(), cluster_version);
         meta[0] = byte;
         assert_eq!(fuzzing::records(&table), [(META_KEY.to_vec(), meta)]);
+    }
+}
+
+#[test]
+fn a_newer_table_is_refused_even_if_its_version_byte_is_supported() {
+    for cluster_version in [CLUSTER_VERSION_MAX + 1, u8::MAX] {
+        let mut meta = fuzzing::records(&LockTable::new()).remove(0).1;
+        // In an empty table each of the ten integers before the version takes one byte.
+        meta[12] = cluster_version;
+        let record: Record = codec::decode(&meta).unwrap();
+        let refused = LockTable::restore([(RecordKey::Meta, record)]).err();
+        assert_eq!(refused, Some(RestoreError::TooNew(cluster_version)));
     }
 }
 
