@@ -197,6 +197,9 @@ pub const NODE_NAME_BYTES_MAX: usize = 253;
 pub const NODE_STEP_MAX: u64 = 1 << 32;
 /// The highest fencing token: 2^53 - 1, the largest exact integer in JavaScript.
 pub const FENCING_TOKEN_MAX: u64 = (1 << 53) - 1;
+/// The highest stored counter that is loaded. A million steps a second reach it after 285 years, so
+/// a higher one is damage, and might soon overflow.
+pub const COUNTER_MAX: u64 = 1 << 53;
 /// Maximum units of work (an expiry, a grant or a disconnect) in one
 /// [`crate::command::Action::Expire`] entry. Limits the delay for other commands to a few ms.
 pub const EXPIRE_BUDGET: u32 = 1_000;

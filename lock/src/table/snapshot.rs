@@ -10,6 +10,7 @@ use crate::collections::{CowMap, HashKey};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
 use crate::licence::{ApiKey, Licence};
+use crate::limits::COUNTER_MAX;
 use crate::lineage::Lineage;
 use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
@@ -50,6 +51,9 @@ pub enum RestoreError {
     /// The table belongs to a cluster at this version, whose rules only a later release can have.
     #[error("cluster version {0} is above the highest supported version, {CLUSTER_VERSION_MAX}")]
     TooNew(u8),
+    /// A counter is above [`COUNTER_MAX`].
+    #[error("a counter has the impossible value {0}")]
+    Counter(u64),
     /// A record's type or node id does not match its key.
     #[error("a record's type or node id does not match its key: {0:?}")]
     Misnamed(Box<RecordKey>),
@@ -306,6 +310,9 @@ impl LockTable {
             // Release 0.2.0 stores version 1 until it applies `Initialize`.
             settings.cluster_version = CLUSTER_VERSION_MIN;
         }
+        if let Some(counter) = view.counters().find(|counter| *counter > COUNTER_MAX) {
+            return Err(RestoreError::Counter(counter));
+        }
         let table = LockTable {
             state: view.into_state(),
             is_meta_changed: false,
@@ -413,6 +420,20 @@ impl Frozen {
             return Err(RestoreError::Repeated(Box::new(key)));
         }
         Ok(())
+    }
+
+    /// Returns the values that the table only increments.
+    fn counters(&self) -> impl Iterator<Item = u64> {
+        let meta = &self.meta;
+        let next = [
+            meta.next_token,
+            meta.next_ticket,
+            meta.next_record,
+            meta.next_client,
+            meta.next_key,
+            meta.next_licence,
+        ];
+        self.audit.iter().map(|(id, _)| id.0).chain(next)
     }
 
     /// Adds an idempotency record. Returns `true` if the id was already present.

@@ -2,6 +2,7 @@
 
 mod backup;
 mod checkpoint;
+mod counters;
 mod data_dir;
 mod largest_state;
 mod marks;

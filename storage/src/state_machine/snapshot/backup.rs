@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
+use evermind_lock::limits::COUNTER_MAX;
 use evermind_lock::record::{Record, RecordKey};
-use evermind_lock::table::LockTable;
+use evermind_lock::table::{LockTable, RestoreError};
 use serde::{Deserialize, Serialize};
 
 use super::file;
@@ -206,7 +207,16 @@ impl BackupFile {
     /// Loads the lock table from the backup. Blocks. Fails if the backup is damaged or unreadable.
     pub fn load(&self) -> io::Result<LockTable> {
         let (_, reader) = read(&*self.file).map_err(io::Error::other)?;
-        file::load(reader)
+        let table = file::load(reader)?;
+        // The restored cluster continues from these values.
+        let last = self.header.state.last_applied.iter();
+        let mut counters = last
+            .flat_map(|last| [last.term, last.index])
+            .chain([table.now_ms()]);
+        match counters.find(|counter| *counter > COUNTER_MAX) {
+            Some(counter) => Err(file::invalid(RestoreError::Counter(counter))),
+            None => Ok(table),
+        }
     }
 }
 

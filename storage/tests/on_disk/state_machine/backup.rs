@@ -97,7 +97,7 @@ async fn a_damaged_backup_is_refused() {
     verify(&write(&place, &whole)).unwrap();
 }
 
-fn event() -> AuditEvent {
+pub(super) fn event() -> AuditEvent {
     let text = || AuditText::new("restore").unwrap();
     AuditEvent {
         at_ms: 1,
