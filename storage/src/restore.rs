@@ -306,9 +306,12 @@ async fn write_state(
     let snapshots = DataDir::snapshot_dir(path);
     write_restored(Arc::clone(disk), &snapshots, meta, records).map_err(io)?;
 
-    // 2. Save a vote with a higher term than any entry, so that the node never reuses a past term.
+    // 2. Begin the log after the snapshot, so that the loss of the snapshot is noticed.
     let options = LogOptions::default();
     let mut log = LogStore::open(&DataDir::log_dir(path), Arc::clone(disk), executor, options)?;
+    log.purge(old.last.into()).await.map_err(io)?;
+
+    // 3. Save a vote with a higher term than any entry, so that the node never reuses a past term.
     let vote = Vote::new(old.last.term + 1, node);
     log.save_vote(&vote).await.map_err(io)?;
     log.shutdown().await;

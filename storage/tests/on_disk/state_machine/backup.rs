@@ -10,7 +10,7 @@ use evermind_lock::table::{LockTable, Restoration};
 use evermind_storage::data_dir::{DataDir, DataDirError};
 use evermind_storage::disk::{Disk, RealDisk};
 use evermind_storage::restore::{self, NewCluster, OldState, RestoreError};
-use evermind_storage::state_machine::{BackupFile, BackupOrigin, SnapshotError};
+use evermind_storage::state_machine::{BackupFile, BackupOrigin, SnapshotError, StateOpenError};
 use evermind_storage::testing::{InlineExecutor, Op, SimDisk};
 
 use super::support::{Log, Node, Place};
@@ -150,6 +150,25 @@ async fn a_restored_directory_is_that_of_a_member() {
             Err(RestoreError::DataDir(DataDirError::NotEmpty { .. }))
         ),
         "{again:?}"
+    );
+}
+
+#[tokio::test]
+async fn the_loss_of_the_restored_snapshot_is_noticed_before_the_first_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
+    let written = restore::write(&path, old_state(10).await, NEW, event());
+    written.await.unwrap();
+    for snapshot in path.join("snapshot").read_dir().unwrap() {
+        std::fs::remove_file(snapshot.unwrap().path()).unwrap();
+    }
+    let read = restore::read(&path, dir.path()).await;
+    assert!(
+        matches!(
+            read,
+            Err(RestoreError::State(StateOpenError::StateVanished { .. }))
+        ),
+        "{read:?}"
     );
 }
 
