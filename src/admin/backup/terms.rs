@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use evermind_client::ClusterIdentity;
 use evermind_lock::limits::{FENCING_TOKEN_MAX, LEASE_MS_MAX};
-use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX};
+use evermind_lock::lineage::{Ancestor, GIVEN_ANCESTORS_MAX, Lineage};
 use evermind_lock::table::{Frozen, Restoration};
 use evermind_process::exit::Failure;
 use evermind_process::runtime::no_randomness;
@@ -17,6 +17,10 @@ use evermind_storage::restore::{NewCluster, OldState, default_hold_off_ms, defau
 use super::summary::date;
 use crate::cli::duration::as_ms;
 use crate::serve::TcpWithDns;
+
+/// The highest `--floor`. It is above every default, and leaves 2^51 tokens: a million a second for
+/// 70 years.
+const FLOOR_MAX: u64 = FENCING_TOKEN_MAX - (1 << 51);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Terms {
@@ -86,11 +90,11 @@ impl Terms {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_ms = as_ms(now.unwrap_or_default());
         let token_floor = if let Some(floor) = self.floor {
-            given_floor(floor, old.next_fencing_token())?
+            given_floor(floor, old.next_fencing_token(), old.lineage())?
         } else {
             let random = u64::from(u32::from_le_bytes([a, b, c, d]));
-            old.lineage()
-                .token_floor(floor(old.next_fencing_token(), made_ms, now_ms, random)?)
+            let floor = floor(old.next_fencing_token(), made_ms, now_ms, random)?;
+            above_ancestors(floor, old.lineage())?
         };
         Ok(NewCluster {
             id: id.try_into().expect("a cluster id has 16 bytes"),
@@ -127,14 +131,29 @@ impl Terms {
     }
 }
 
-fn given_floor(floor: u64, next_token: u64) -> Result<u64, Failure> {
-    if (next_token..FENCING_TOKEN_MAX).contains(&floor) {
+fn given_floor(floor: u64, next_token: u64, lineage: &Lineage) -> Result<u64, Failure> {
+    let ancestors = lineage.ancestors.iter();
+    let above_firsts = ancestors.map(|ancestor| ancestor.first_token.saturating_add(1));
+    let lowest = above_firsts.fold(next_token, u64::max);
+    if (lowest..=FLOOR_MAX).contains(&floor) {
         return Ok(floor);
     }
     Err(Failure::usage(format!(
-        "--floor must be {next_token} or more, and less than {FENCING_TOKEN_MAX}"
+        "--floor must be between {lowest} and {FLOOR_MAX}"
     ))
-    .hint("fencing tokens must never decrease: use a value above every token that the old cluster granted"))
+    .hint("fencing tokens must never decrease: use a value above every token that the old clusters granted"))
+}
+
+/// Raises the default first token above the tokens of the superseded clusters.
+fn above_ancestors(floor: u64, lineage: &Lineage) -> Result<u64, Failure> {
+    let floor = lineage.token_floor(floor);
+    if floor <= FLOOR_MAX {
+        return Ok(floor);
+    }
+    Err(
+        Failure::new("the first fencing token of an ancestor is too high")
+            .hint("use another backup"),
+    )
 }
 
 /// Computes a restored cluster's first fencing token, higher than any token of the old cluster.
@@ -214,7 +233,25 @@ mod tests {
     fn a_clock_that_is_behind_is_refused() {
         let refused = floor(1, MADE_MS, MADE_MS - 1, 0).unwrap_err();
         assert!(refused.hint.unwrap().contains("--floor"));
-        assert!(given_floor(7, 8).is_err());
-        assert_eq!(given_floor(8, 8).unwrap(), 8);
+    }
+
+    #[test]
+    fn a_first_token_is_above_all_known_tokens_and_leaves_room() {
+        let after = |first_token| {
+            Lineage::new([Ancestor {
+                id: 1,
+                first_token,
+                is_named: true,
+            }])
+        };
+        for (ancestor, lowest) in [(0, 8), (20, 21)] {
+            let given = |floor| given_floor(floor, 8, &after(ancestor)).ok();
+            assert_eq!(given(lowest - 1), None);
+            assert_eq!(given(lowest), Some(lowest));
+            assert_eq!(given(FLOOR_MAX), Some(FLOOR_MAX));
+            assert_eq!(given(FENCING_TOKEN_MAX - 1), None);
+        }
+        assert!(above_ancestors(8, &after(20)).unwrap() > 20);
+        assert!(above_ancestors(8, &after(FENCING_TOKEN_MAX)).is_err());
     }
 }
