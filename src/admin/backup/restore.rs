@@ -11,6 +11,7 @@ use evermind_storage::data_dir::{DataDir, DirLock, IN_PLACE_DIR, NO_DATA};
 use evermind_storage::disk::DryRunDisk;
 use evermind_storage::log::LogOpenError;
 use evermind_storage::restore::{self, OldState, RestoreError};
+use evermind_storage::state_machine::StateOpenError;
 
 use super::report::Report;
 use super::terms::Terms;
@@ -171,17 +172,54 @@ pub(super) fn in_place(dir: &Path, terms: &Terms, action: &str) -> Result<ExitCo
 }
 
 pub(super) fn failed(error: &RestoreError) -> Failure {
+    use StateOpenError::{LogVanished, StateVanished};
+
     let hint = match error {
+        // A node's own hint is to replace it, but this directory may be the last copy of the data.
+        RestoreError::Log(LogOpenError::Damaged { .. })
+        | RestoreError::State(LogVanished { .. } | StateVanished { .. }) => Some(
+            "no data was changed. Keep this directory, and use another node's directory or a backup"
+                .to_owned(),
+        ),
         RestoreError::DataDir(error) => error.hint(),
         RestoreError::State(error) => error.hint(),
-        RestoreError::Log(error @ LogOpenError::Unsupported { .. }) => error.hint(),
+        RestoreError::Log(error) => error.hint(),
         RestoreError::NoData { .. } => {
             Some("--data-dir must be the directory that `evermind serve` used".to_owned())
         }
-        RestoreError::Log(_) | RestoreError::Io { .. } => None,
+        RestoreError::Io { .. } => None,
     };
-    let hint = hint.unwrap_or_else(|| {
-        "no cluster was created; fix the error above and retry with an empty directory".to_owned()
-    });
+    let hint =
+        hint.unwrap_or_else(|| "no cluster was created; fix the error above and retry".to_owned());
     Failure::caused_by("cannot restore", error).hint(hint)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use evermind_storage::entry::LogIdRecord;
+
+    use super::*;
+
+    #[test]
+    fn no_hint_tells_the_operator_to_empty_the_last_copy() {
+        let damaged = LogOpenError::Damaged {
+            path: PathBuf::new(),
+            offset: 0,
+            what: String::new(),
+        };
+        let vanished = StateOpenError::StateVanished {
+            dir: PathBuf::new(),
+            purged: LogIdRecord { term: 1, index: 1 }.into(),
+            state: None,
+        };
+        let io = RestoreError::Io {
+            path: PathBuf::new(),
+            source: std::io::Error::other("failed"),
+        };
+        for error in [damaged.into(), vanished.into(), io] {
+            let hint = failed(&error).hint.unwrap();
+            assert!(!hint.contains("empty"), "{error}: {hint}");
+        }
+    }
 }
