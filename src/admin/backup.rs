@@ -65,6 +65,8 @@ enum Command {
         json: bool,
     },
     /// List the backups in a directory or a bucket, oldest first
+    ///
+    /// Reads only their headers. `evermind backup verify` checks that a backup is complete.
     List {
         /// Directory, or `s3://BUCKET/PREFIX`
         #[arg(env = "EVERMIND_BACKUP_DIR")]
@@ -182,7 +184,9 @@ pub(crate) fn open(path: &Path) -> Result<BackupFile, Failure> {
     };
     opened.map_err(|error| match error {
         SnapshotError::Unsupported(reason) => unusable(path, &reason).hint(reason.hint()),
-        error => damaged(path, &error),
+        SnapshotError::Io(error) => unusable(path, &error)
+            .hint("check the path and its permissions; `evermind backup list DIR` shows the backups in a directory"),
+        error @ SnapshotError::Damaged { .. } => damaged(path, &error),
     })
 }
 
@@ -192,5 +196,6 @@ fn unusable(path: &Path, error: &dyn std::error::Error) -> Failure {
 
 pub(crate) fn damaged(path: &Path, error: &dyn std::error::Error) -> Failure {
     unusable(path, error)
-        .hint("use another backup: a damaged or incomplete backup cannot be partially restored")
+        .hint("use the file exactly as `evermind backup save` wrote it, not compressed or converted to text; \
+         or use another backup: a damaged or incomplete one cannot be partially restored")
 }

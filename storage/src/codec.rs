@@ -96,10 +96,17 @@ pub enum CodecError {
     Unsupported(#[from] Unsupported),
     /// The input is damaged or of another type.
     #[error("malformed value: {0}")]
-    Malformed(#[from] DecodeError),
+    Malformed(DecodeError),
     /// Bytes follow the value.
     #[error("{0} unexpected bytes after the value")]
     Trailing(usize),
+}
+
+// Not a source: the message includes it, and a chain of causes would print it twice.
+impl From<DecodeError> for CodecError {
+    fn from(error: DecodeError) -> Self {
+        Self::Malformed(error)
+    }
 }
 
 fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<

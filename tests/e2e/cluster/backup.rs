@@ -160,6 +160,8 @@ fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
     to_link.arg(&link);
     run(to_link, ENDS_WITHIN).failed(2, "not a regular file");
     assert!(link.is_symlink());
+    run(command("backup verify /no/such.backup"), ENDS_WITHIN).failed(1, "check the path");
+    run(command("backup verify /bin/sh"), ENDS_WITHIN).failed(1, "not compressed");
 
     let mut to_stdout = admin(&cluster, "backup save -", &cluster.urls());
     let saved = to_stdout.current_dir(cluster.dir()).output().unwrap();
