@@ -146,7 +146,9 @@ fn read_frame(file: &dyn DiskFile, offset: &mut u64) -> io::Result<Vec<u8>> {
     let mut header = [[0; 4]; 2];
     read_exact_at(file, header.as_flattened_mut(), *offset)?;
     let [len, sum] = header.map(u32::from_le_bytes);
-    if !(1..=IMAGE_BYTES_MAX).contains(&(len as usize)) {
+    // Check before allocating: the length is not verified yet.
+    let end = *offset + FRAME_HEADER_BYTES + u64::from(len);
+    if !(1..=IMAGE_BYTES_MAX).contains(&(len as usize)) || end > file.len()? {
         return Err(damaged());
     }
     let mut frame = vec![0; len as usize];
@@ -154,6 +156,21 @@ fn read_frame(file: &dyn DiskFile, offset: &mut u64) -> io::Result<Vec<u8>> {
     if crc32fast::hash(&frame) != sum {
         return Err(damaged());
     }
-    *offset += FRAME_HEADER_BYTES + u64::from(len);
+    *offset = end;
     Ok(frame)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::disk::MemoryFile;
+
+    #[test]
+    fn a_length_beyond_the_file_is_refused_without_a_read() {
+        let header = [u32::try_from(IMAGE_BYTES_MAX).unwrap(), 0].map(u32::to_le_bytes);
+        let file = MemoryFile::new(header.concat());
+        let error = read_frame(&file, &mut 0).unwrap_err();
+        assert_eq!(error.to_string(), "the frame at byte 0 is damaged");
+    }
 }
