@@ -29,7 +29,7 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run.
-        part: [lint, test, clients, upgrade, faults, counts, sim, nightly, sdks, redis, packages, kubernetes]
+        part: [lint, test, clients, faults, sim, upgrade, mutants, counts, nightly, sdks, redis, packages, kubernetes]
         exclude:
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}

@@ -63,7 +63,7 @@ const STAGES: &[Stage] = &[
     Stage::new("upgrade", Part::Upgrade, &[GIT, TAR], upgrade::stage),
     Stage::new("loom", Part::Sim, &[], testing::interleavings),
     Stage::new("advice", Part::Sim, &[], testing::advice),
-    Stage::new("apart", Part::Lint, &[], lint::apart),
+    Stage::new("apart", Part::Nightly, &[], lint::apart),
     Stage::new("scenarios", Part::Nightly, &[GIT, TAR], upgrade::scenarios),
     Stage::new("dist", Part::Nightly, &[TAR], packages),
 ];
@@ -114,7 +114,7 @@ pub(crate) fn run(
         let left: Vec<_> = left.map(|stage| stage.name).collect();
         println!(
             "left to .ci/run: {}; run one with --only NAME\n\
-             .ci/run also runs 100 simulated clusters, the server's seeded bugs and real faults",
+             .ci/run also runs 100 simulated clusters and real faults; `upgrade` runs only on request",
             left.join(", ")
         );
     }
@@ -182,7 +182,7 @@ mod tests {
         assert!(quick.iter().all(|name| all.contains(name)));
         assert!(!all.contains(&"dist"));
         assert!(!all.contains(&"scenarios"));
-        assert_eq!(all.len() + 2, STAGES.len(), "only two wait for the night");
+        assert_eq!(all.len() + 3, STAGES.len(), "only three wait for the night");
         assert_eq!(
             quick,
             ["fmt", "tidy", "references", "build", "unit", "smoke"]
