@@ -10,6 +10,7 @@
 //! - `FairDeadlines`: a `ChunkedMap` for each tenant, for the far more numerous plain leases.
 
 mod adaptive_map;
+mod bitmap;
 mod chunked_map;
 mod cow_map;
 mod cow_vec;

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use ahash::RandomState;
 
 use super::adaptive_map::{AdaptiveMap, Entries};
+use super::bitmap::Bitmap;
 
-const GROUPS: usize = 128;
+const GROUPS: usize = Bitmap::BITS;
 
-const SHARDS_PER_GROUP: usize = 128;
+const SHARDS_PER_GROUP: usize = Bitmap::BITS;
 
 /// Number of shards: about 60 entries each at 1,000,000 entries.
 pub(crate) const SHARDS: usize = GROUPS * SHARDS_PER_GROUP;
@@ -49,14 +50,13 @@ pub(crate) trait ShardKey: Ord + Clone {
 #[derive(Debug, Clone)]
 struct Group<K, V> {
     shards: Vec<Arc<Shard<K, V>>>,
-    /// The number of entries in the group's shards, so that iteration can skip empty groups.
-    len: usize,
+    /// The shards that have entries.
+    occupied: Bitmap,
 }
 
 impl<K, V> Group<K, V> {
     fn shards(&self) -> impl Iterator<Item = &Shard<K, V>> {
-        let shards = self.shards.iter().filter(|shard| !shard.is_empty());
-        shards.map(AsRef::as_ref)
+        self.occupied.ones().map(|shard| &*self.shards[shard])
     }
 }
 
@@ -65,6 +65,9 @@ impl<K, V> Group<K, V> {
 pub(crate) struct CowMap<K, V> {
     hash_key: HashKey,
     groups: Vec<Arc<Group<K, V>>>,
+    /// The groups that have entries. Builds with assertions iterate over every small map after each
+    /// log entry, so iteration must not visit the empty groups and shards.
+    occupied: Bitmap,
     len: usize,
 }
 
@@ -101,11 +104,12 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
         // All share one empty shard and one empty group until they are written to.
         let group = Arc::new(Group {
             shards: vec![Arc::default(); SHARDS_PER_GROUP],
-            len: 0,
+            occupied: Bitmap::default(),
         });
         Self {
             hash_key,
             groups: vec![group; GROUPS],
+            occupied: Bitmap::default(),
             len: 0,
         }
     }
@@ -131,8 +135,10 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
     /// its result and the net number of entries that it added.
     fn change<T>(&mut self, at: &At, change: impl FnOnce(&mut Shard<K, V>) -> (T, isize)) -> T {
         let group = Arc::make_mut(&mut self.groups[at.group]);
-        let (changed, added) = change(Arc::make_mut(&mut group.shards[at.shard]));
-        group.len = group.len.strict_add_signed(added);
+        let shard = Arc::make_mut(&mut group.shards[at.shard]);
+        let (changed, added) = change(shard);
+        group.occupied.set(at.shard, !shard.is_empty());
+        self.occupied.set(at.group, !group.occupied.is_empty());
         self.len = self.len.strict_add_signed(added);
         changed
     }
@@ -184,8 +190,8 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
     }
 
     fn shards(&self) -> impl Iterator<Item = &Shard<K, V>> {
-        let groups = self.groups.iter().filter(|group| group.len > 0);
-        groups.flat_map(|group| group.shards())
+        let groups = self.occupied.ones();
+        groups.flat_map(|group| self.groups[group].shards())
     }
 
     /// Returns all entries, shard by shard. The order is fixed, but is not the key order.
@@ -195,7 +201,8 @@ impl<K: ShardKey, V: Clone> CowMap<K, V> {
 
     /// Consumes the map. Frees each shard once read, so that writes to a clone need not copy it.
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
-        let groups = self.groups.into_iter().filter(|group| group.len > 0);
+        let groups = self.groups.into_iter();
+        let groups = groups.filter(|group| !group.occupied.is_empty());
         let shards = groups.flat_map(|group| Arc::unwrap_or_clone(group).shards);
         shards.flat_map(|shard| {
             let entries = shard
