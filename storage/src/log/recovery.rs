@@ -84,8 +84,8 @@ pub(super) fn read(
             .ok()
             .filter(|length| *length as u64 <= LogOptions::SEGMENT_BYTES_MAX)
             .ok_or_else(|| LogOpenError::damaged(&path, 0, format!("{length} bytes long")))?;
-        bytes.clear();
-        bytes.resize(length, 0);
+        // `resize` would write each byte singly in a debug build, which delays every start.
+        bytes = vec![0; length];
         disk::read_exact_at(&*file, &mut bytes, 0).map_err(DiskError::at("read", &path))?;
         // 2. Replay the frames. Only the last segment may end in a torn one.
         let end = scan.segment(&path, &bytes, *number, place == 0, last)?;

@@ -74,11 +74,17 @@ fn copy_sector(from: &[u8], to: &mut [u8], sector: usize) {
     }
 }
 
+/// Truncates, or appends zeros. `Vec::resize` writes each byte singly in a debug build.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.append(&mut vec![0; len - bytes.len()]);
+}
+
 impl Content {
     pub(super) fn write(&mut self, bytes: &[u8], offset: usize) {
         let end = offset + bytes.len();
         if end > self.live.len() {
-            self.live.resize(end, 0);
+            resize(&mut self.live, end);
         }
         self.live[offset..end].copy_from_slice(bytes);
         if !bytes.is_empty() {
@@ -89,7 +95,7 @@ impl Content {
 
     pub(super) fn set_len(&mut self, len: usize) {
         let kept = self.live.len().min(len);
-        self.live.resize(len, 0);
+        resize(&mut self.live, len);
         self.dirty
             .extend(kept / SECTOR_BYTES..len.div_ceil(SECTOR_BYTES));
     }
@@ -97,7 +103,7 @@ impl Content {
     /// Makes each dirty sector durable if `keep` returns true for it.
     pub(super) fn sync(&mut self, mut keep: impl FnMut() -> bool) {
         if keep() {
-            self.durable.resize(self.live.len(), 0);
+            resize(&mut self.durable, self.live.len());
         }
         for sector in std::mem::take(&mut self.dirty) {
             if keep() {
