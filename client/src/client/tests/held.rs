@@ -198,7 +198,8 @@ async fn a_scoped_call_ends_at_the_acceptance_and_the_close_at_the_commit() {
 
 #[tokio::test]
 async fn a_routine_that_is_cancelled_has_failed() {
-    let node = Node::new(granting()).await;
+    let steps = vec![Step::Answer(200, LONG_GRANT), Step::Answer(200, RELEASED)];
+    let node = Node::new(steps).await;
     let client = client(&[&node]);
     let (started, has_started) = tokio::sync::oneshot::channel();
     let request = AcquireRequest::new("k", LONG);
