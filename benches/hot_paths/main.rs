@@ -1,7 +1,7 @@
 //! Benchmarks of the code that runs for every log entry. Criterion measures the time of each case,
 //! and callgrind counts its instructions, which do not depend on the load of the machine.
 //!
-//! `cargo bench -p evermind-raft --bench hot_paths` measures time. `cargo xtask counts` counts
+//! `cargo bench -p evermind-hot-paths` measures time. `cargo xtask counts` counts
 //! instructions and compares them with benches/counts.toml. See docs/internals/benchmarks.md.
 #![allow(clippy::unwrap_used, reason = "a bench may panic")]
 

@@ -40,7 +40,7 @@ try {
   const trees = [plan.current, plan.baseline].filter(Boolean);
   const missing = plan.measures && trees.find((tree) => !existsSync(tree.binary));
   if (missing) {
-    const hint = 'run cargo build --profile dist, or set EVERMIND_BIN or --baseline-bin';
+    const hint = 'run cargo build --profile dist -p evermind, or set EVERMIND_BIN or --baseline-bin';
     throw new Error(`${missing.binary} does not exist\nhint: ${hint}`);
   }
   if (plan.builds) build(Object.keys(plan.rowsByLanguage), trees);

@@ -57,7 +57,7 @@ pub(crate) fn run(workspace: &Workspace, counts: &Counts) -> Result<bool> {
     );
     let file = workspace.root().join(FILE);
     let (rustc, host) = compiler(workspace)?;
-    let program = build(workspace, "bench", "evermind-raft", BENCH)?;
+    let program = build(workspace, "bench", "evermind-hot-paths", BENCH)?;
     let mut counted = Vec::new();
     let names = process::output(workspace.program(&program, &["--list-cases"]))?;
     for name in names.lines() {

@@ -32,14 +32,16 @@ const CLIENT: &str = "evermind-client";
 /// The JSON types that the server and the client share. They depend on no other package.
 const PROTOCOL: &str = "evermind-protocol";
 
-/// The packages under `tests/`. Only they and the tests of `evermind` may use them.
-const PROOFS: [&str; 6] = [
+/// The packages under `tests/` and `benches/`. Only they and the tests of `evermind` may use them.
+const PROOFS: [&str; 8] = [
     "evermind-checker",
     "evermind-conformance",
     "evermind-harness",
     "evermind-histories",
     "evermind-sim",
     "evermind-faults",
+    "evermind-hot-paths",
+    "evermind-workspace-hack",
 ];
 
 /// A package, one of its dependencies, and whether only its tests need it.

@@ -1,4 +1,6 @@
-//! Features of our own packages that no shipped binary may enable.
+//! Checks features: no shipped binary has the test doubles, and the tests reuse the server's build.
+
+use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 
@@ -14,7 +16,7 @@ const PRODUCT: &str = "evermind";
 /// A package that needs the test doubles: the search must find the feature there.
 const CONTROL: &str = "evermind-sim";
 
-/// Fails if the product is built with the test doubles.
+/// Fails if the product is built with the test doubles, or if the tests would build it again.
 pub(super) fn check(workspace: &Workspace) -> Result<()> {
     ensure!(
         has_testing(workspace, CONTROL)?,
@@ -24,7 +26,29 @@ pub(super) fn check(workspace: &Workspace) -> Result<()> {
         !has_testing(workspace, PRODUCT)?,
         "{PRODUCT} is built with {TESTING}\nhint: cargo tree -e normal,features -p {PRODUCT} -i evermind-storage"
     );
+    let built = resolved(workspace, "normal,build")?;
+    let tested = resolved(workspace, "normal,build,dev")?;
+    let is_tokio = |line: &String| line.starts_with("tokio ") && line.contains("test-util");
+    ensure!(
+        built.iter().any(is_tokio),
+        "control: the search did not find the features of tokio"
+    );
+    let changed: Vec<_> = built.difference(&tested).collect();
+    ensure!(
+        changed.is_empty(),
+        "a dev-dependency adds features to {changed:#?}, so `cargo test` cannot reuse the build of \
+         `cargo run`\nhint: add that dependency to tests/workspace-hack/Cargo.toml"
+    );
     Ok(())
+}
+
+/// Returns each package that the default members reach over these kinds of edge, with its features.
+fn resolved(workspace: &Workspace, edges: &str) -> Result<BTreeSet<String>> {
+    let mut command = workspace.cargo(&["tree", "--locked", "--edges", edges]);
+    command.args(["--prefix", "none", "--format", "{p} {f}"]);
+    let tree = process::output(command)?;
+    let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
+    Ok(lines.map(str::to_owned).collect())
 }
 
 fn has_testing(workspace: &Workspace, package: &str) -> Result<bool> {
