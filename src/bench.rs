@@ -26,7 +26,7 @@ use self::target::Target;
 use self::worker::{Benchmark, Once, Worker};
 use crate::cli::client_error::to_failure;
 use crate::cli::connection::Connection;
-use crate::cli::{output, plural};
+use crate::cli::{debug_build, output, plural};
 
 /// Grace period for requests in flight at the end of the run, after which they are cancelled.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
@@ -146,6 +146,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
     if results.is_empty() {
         return Err(no_success(results.main_error()));
     }
+    debug_build::warn();
     let failed = results.failures();
     if failed > 0 {
         return Err(some_failed(failed, results.main_error()));

@@ -4,6 +4,7 @@ pub(crate) mod admin_connection;
 pub(crate) mod client_error;
 pub(crate) mod connection;
 pub(crate) mod contexts;
+pub(crate) mod debug_build;
 pub(crate) mod duration;
 pub(crate) mod help;
 mod key_command;

@@ -30,8 +30,8 @@ use self::directory::Directory;
 use self::node::{Node, NodeExit, Stop};
 use self::ports::Ports;
 use crate::cli::contexts::{Context, Contexts};
-use crate::cli::output;
 use crate::cli::running_dev::{self, Registration, RunningDev};
+use crate::cli::{debug_build, output};
 
 /// Time to wait for the nodes to exit after SIGTERM. A node needs at most 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,6 +148,7 @@ async fn run_cluster(
     };
     let outcome = ready.and_then(|licence_key| {
         say!("ready after {:.1} s", started.elapsed().as_secs_f64());
+        debug_build::warn();
         let credentials = Credentials {
             api_key,
             licence_key,
