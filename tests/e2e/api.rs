@@ -6,8 +6,6 @@ mod authentication;
 mod bad_http;
 mod bad_json;
 mod batches;
-mod contract;
-mod idempotency;
 mod metering;
 mod metrics;
 mod secrets_in_logs;

@@ -16,7 +16,6 @@ pub(crate) mod one_address;
 mod optimize;
 mod pools_and_holds;
 mod removed;
-mod scripted_node;
 mod session_run;
 mod streams;
 #[cfg(target_os = "linux")]

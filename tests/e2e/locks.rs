@@ -4,7 +4,6 @@ mod at_the_leader;
 mod deadlocks;
 #[cfg(target_os = "linux")]
 mod disconnected_clients;
-mod fifo_order;
 mod identities;
 mod long_locks;
 mod long_waits;

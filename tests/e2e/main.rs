@@ -2,7 +2,10 @@
 //!
 //! Each test has its own cluster and waits for conditions with a deadline. A test that fails prints
 //! the end of each node's log, keeps the data and logs, and prints the command that runs it again.
-//! `.config/nextest.toml` limits how many clusters run at once.
+//!
+//! Run them with `cargo nextest run --test e2e`: `.config/nextest.toml` limits how many clusters run
+//! at once. A test whose name starts with `slow_` runs in `.ci/run --full`, but not in `.ci/run`.
+//! Use that prefix from about 8 s on, unless no other test covers the feature with real processes.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,5 +20,4 @@ mod cluster;
 mod load;
 mod locks;
 mod redis;
-mod releases;
 mod tokens;

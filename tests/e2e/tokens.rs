@@ -7,7 +7,6 @@ mod expiry;
 mod flood;
 mod issuer;
 mod issuers;
-pub(crate) mod key;
 mod restart;
 mod rfc_8725;
 mod rules;

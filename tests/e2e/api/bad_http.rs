@@ -35,7 +35,7 @@ fn exchange(address: SocketAddr, bytes: &[u8], expected: Expect) -> Result<u16, 
 
 #[test]
 fn an_invalid_request_is_rejected_or_closes_the_connection() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     let node = cluster.node(1);
     let mut wrong = Vec::new();
     for (what, bytes, expected) in table::rows(&cluster.api_key) {
@@ -122,7 +122,7 @@ fn drip(address: SocketAddr, head: &[u8], byte: u8, within: Duration) {
 /// Clients that connect and send nothing must not keep others out.
 #[test]
 fn silent_connections_do_not_block_other_clients() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     let address = cluster.node(1).http;
     let mut crowd = Vec::new();
     for _ in 0..500 {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::harness::TestCluster;
 use crate::harness::command::{Ended, run};
 use crate::harness::ports::Ports;
-use crate::harness::process::evermind;
+use crate::harness::process::{build_warning, evermind};
 
 const ENDS_WITHIN: Duration = Duration::from_mins(1);
 /// A dozen cycles on a busy machine.
@@ -32,7 +32,7 @@ fn bench(urls: &str, api_key: &str, arguments: &[&str]) -> Ended {
 #[track_caller]
 fn results(ended: &Ended) -> Value {
     assert!(ended.status.success(), "{ended:?}");
-    assert_eq!(ended.stderr, "", "no progress bar with --json");
+    assert_eq!(ended.stderr, build_warning(), "no progress bar with --json");
     ended.json()
 }
 
@@ -77,7 +77,8 @@ fn every_workload_prints_its_results() {
         &cluster.api_key,
         &["--workload", "fifo", "--duration", SHORT],
     );
-    assert!(text.status.success() && text.stderr.is_empty(), "{text:?}");
+    assert!(text.status.success(), "{text:?}");
+    assert_eq!(text.stderr, build_warning());
     for what in ["cycles/s", "CPU", "P99.9", "acquire", "hand-off"] {
         assert!(text.stdout.contains(what), "{what}: {text:?}");
     }
@@ -112,7 +113,9 @@ fn errors_have_hints() {
 #[test]
 fn failed_requests_are_reported_with_the_results() {
     let cluster = TestCluster::start_with(&["--rate-limit", "2/s"]);
-    let ended = bench(&cluster.urls(), &cluster.api_key, &["--duration", "1s"]);
+    let mut ended = bench(&cluster.urls(), &cluster.api_key, &["--duration", "1s"]);
+    // The failure needs a hint of its own.
+    ended.stderr = ended.stderr.strip_prefix(build_warning()).unwrap().into();
     ended.failed(
         NOT_ACQUIRED,
         "requests failed; most frequent error: rate_limited",

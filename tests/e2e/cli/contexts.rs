@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::scripted_node::{Node, obliging};
 use crate::harness::TestCluster;
 use crate::harness::command::{Ended, run};
 use crate::harness::process::{EVERMIND, evermind};
+use crate::harness::scripted_node::{Node, obliging};
 
 /// A user with a configuration directory. Commands run in the directory of the cluster's secrets.
 struct User<'a> {

@@ -8,101 +8,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::client::Client;
 use crate::harness::command::{Ended, Running, run};
+use crate::harness::dev::{Dev, ENDS_WITHIN, READY_WITHIN, dev};
 use crate::harness::http::Request;
 use crate::harness::ports::{DEV_REDIS_OFFSET, Ports};
 use crate::harness::process::{evermind, has_ended};
-use crate::harness::redis::{Connection, Reply};
 use crate::harness::until;
-
-const READY_WITHIN: Duration = Duration::from_secs(40);
-const ENDS_WITHIN: Duration = Duration::from_secs(15);
-
-/// A development cluster, and the JSON that it printed.
-pub(super) struct Dev {
-    running: Running,
-    output: Value,
-}
-
-fn dev(ports: &Ports, data_dir: Option<&Path>) -> Command {
-    let mut command = evermind();
-    command.args(["dev", "--json", "--port", &ports.port(0).to_string()]);
-    if let Some(dir) = data_dir {
-        command.arg("--data-dir").arg(dir);
-    }
-    command
-}
-
-impl Dev {
-    fn start(ports: &Ports, data_dir: Option<&Path>) -> Self {
-        Self::run(dev(ports, data_dir))
-    }
-
-    fn run(command: Command) -> Self {
-        let mut running = Running::start(command);
-        let Some(line) = running.line(READY_WITHIN) else {
-            let status = running.exit(Duration::ZERO);
-            panic!(
-                "no line of JSON ({status:?}): {:?}",
-                running.end(Duration::ZERO)
-            );
-        };
-        let output = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line}"));
-        Self { running, output }
-    }
-
-    pub(super) fn client(&self, index: usize) -> Client {
-        let endpoint = self.output["endpoints"][index]
-            .as_str()
-            .expect("an endpoint");
-        let address = endpoint
-            .strip_prefix("http://")
-            .expect("a URL")
-            .parse()
-            .expect("an address");
-        Client {
-            address,
-            api_key: self.api_key(),
-        }
-    }
-
-    fn api_key(&self) -> String {
-        self.secret("apiKey")
-    }
-
-    pub(super) fn secret(&self, field: &str) -> String {
-        self.output[field].as_str().expect("a secret").to_owned()
-    }
-
-    /// Creates an API key with a licence key, and returns the HTTP status.
-    fn create_key(&self, licence_key: &str) -> u16 {
-        let body = json!({ "licenceKey": licence_key });
-        self.client(2).post("/api-key", &body).status
-    }
-
-    fn pids(&self) -> Vec<u32> {
-        let nodes = self.output["nodes"].as_array().expect("nodes");
-        nodes
-            .iter()
-            .map(|node| u32::try_from(node["pid"].as_u64().unwrap()).unwrap())
-            .collect()
-    }
-
-    /// Stops the cluster with Ctrl-C.
-    pub(super) fn stop(mut self) {
-        let pids = self.pids();
-        self.running.signal(Signal::SIGINT);
-        let status = self
-            .running
-            .exit(ENDS_WITHIN)
-            .expect("the process exits in time");
-        assert!(status.success(), "{status}");
-        assert!(pids.into_iter().all(has_ended), "a node outlived dev");
-    }
-}
 
 fn kill_nine(pid: u32) {
     nix::sys::signal::kill(
@@ -113,68 +27,6 @@ fn kill_nine(pid: u32) {
     until("the process is gone", Duration::from_secs(5), || {
         has_ended(pid).then_some(())
     });
-}
-
-#[test]
-fn the_json_output_has_everything_to_use_the_cluster() {
-    let ports = Ports::reserve_for_dev();
-    let dev = Dev::start(&ports, None);
-    let port = |offset| ports.port(offset);
-    let endpoints: Vec<String> = (1..=3)
-        .map(|n| format!("http://127.0.0.1:{}", port(n)))
-        .collect();
-    assert_eq!(dev.output["endpoints"], json!(endpoints));
-    assert!(dev.api_key().starts_with("evk_"));
-    let nodes = dev.output["nodes"].as_array().expect("nodes").clone();
-    assert_eq!(nodes.len(), 3);
-    for (n, node) in (1_u16..).zip(&nodes) {
-        assert_eq!(node["id"], n);
-        assert_eq!(node["http"], endpoints[usize::from(n) - 1]);
-        assert_eq!(node["peer"], format!("127.0.0.1:{}", port(10 + n)));
-        assert!(
-            Path::new(node["dataDir"].as_str().unwrap()).is_dir(),
-            "{node}"
-        );
-        assert!(
-            node["command"]
-                .as_array()
-                .is_some_and(|words| words.len() > 1),
-            "{node}"
-        );
-        let mut fields: Vec<&String> = node.as_object().unwrap().keys().collect();
-        fields.sort();
-        assert_eq!(
-            fields,
-            ["command", "dataDir", "http", "id", "peer", "pid", "redis"]
-        );
-    }
-    let redis = SocketAddr::from(([127, 0, 0, 1], port(1) + DEV_REDIS_OFFSET));
-    let url = format!("redis://default:{}@{redis}", dev.api_key());
-    assert_eq!(dev.output["redisUrl"], url);
-    let mut redis = Connection::log_in(redis, &dev.api_key(), READY_WITHIN).unwrap();
-    assert_eq!(redis.call("SET r v NX PX 10000"), Reply::ok());
-    // The cluster is ready when the line is printed, so there are no retries here.
-    assert_eq!(dev.create_key(&dev.secret("licenceKey")), 200);
-    let listing = Request::get("/admin/licences").bearer(&dev.secret("adminToken"));
-    let listed = dev.client(1).send(&listing).json();
-    assert!(
-        listed["licences"]
-            .as_array()
-            .is_some_and(|all| all.iter().any(|licence| licence["name"] == "dev")),
-        "{listed}"
-    );
-    let mut tokens = Vec::new();
-    for index in 0..3 {
-        let client = dev.client(index);
-        tokens.push(client.take(&format!("k-{index}"), "u", 10_000).token());
-    }
-    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-    let data_dir = nodes[0]["dataDir"].as_str().unwrap().to_owned();
-    dev.stop();
-    assert!(
-        !Path::new(&data_dir).exists(),
-        "a temporary directory is deleted"
-    );
 }
 
 #[test]

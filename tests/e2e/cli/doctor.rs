@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::scripted_node::Node;
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::{evermind, stripped};
+use crate::harness::scripted_node::Node;
 use crate::harness::until;
 
 fn with(mut command: Command, urls: &str, key: &str, arguments: &[&str]) -> Ended {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::Node;
 use crate::harness::TestCluster;
 use crate::harness::command::{Running, run};
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::Node;
 
 const SOON: Duration = Duration::from_secs(20);
 /// A right-to-left override and a line separator, which the server accepts.

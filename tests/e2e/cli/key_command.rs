@@ -9,10 +9,10 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::json;
 
-use crate::cli::scripted_node::{Node, obliging};
 use crate::cli::session_run::{SOON, alive};
 use crate::harness::command::{Running, run};
 use crate::harness::process::{EVERMIND, evermind, has_ended};
+use crate::harness::scripted_node::{Node, obliging};
 use crate::harness::{TestCluster, until};
 
 /// Expires in 2100.

@@ -1,49 +1,18 @@
 //! `evermind lock` against a cluster: commands under a lock, and the lock API in a shell.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use crate::harness::command::{Running, run};
+use crate::harness::lock_command::{lines_of, lock_run};
 use crate::harness::process::has_ended;
 use crate::harness::{TestCluster, until};
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 /// The documented codes of `evermind lock --help`.
-const NOT_HELD: i32 = 3;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
 const REFUSED: i32 = 77;
-
-fn lock(cluster: &TestCluster, arguments: &[&str]) -> Command {
-    let mut command = cluster.command(&["lock"]);
-    command.args(arguments);
-    command
-}
-
-/// `evermind lock run KEY … -- sh -c SCRIPT`.
-fn lock_run(cluster: &TestCluster, key: &str, flags: &[&str], script: &str) -> Command {
-    let mut arguments = vec!["run", key];
-    arguments.extend(flags);
-    arguments.extend(["--", "sh", "-c", script]);
-    lock(cluster, &arguments)
-}
-
-/// Waits until a script has written this many lines to a file.
-fn lines_of(file: &Path, count: usize) -> Vec<String> {
-    until(
-        "the script has written its lines",
-        Duration::from_secs(20),
-        || {
-            let text = fs::read_to_string(file).ok()?;
-            let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-            (text.ends_with('\n') && lines.len() >= count).then_some(lines)
-        },
-    )
-}
 
 #[test]
 fn the_command_gets_the_token_and_its_exit_code_is_returned() {
@@ -67,32 +36,6 @@ fn the_command_gets_the_token_and_its_exit_code_is_returned() {
         404,
         "released at the end"
     );
-}
-
-#[test]
-fn commands_under_one_lock_never_overlap() {
-    let cluster = TestCluster::start();
-    let file = cluster.dir().join("diary");
-    let script = format!(
-        "echo in $$ >> {0}; sleep 0.05; echo out $$ >> {0}",
-        file.display()
-    );
-    let flags = ["--lease", "30s", "--wait", "60s"];
-    let contenders: Vec<Running> = (0..8)
-        .map(|_| Running::start(lock_run(&cluster, "job", &flags, &script)))
-        .collect();
-    for contender in contenders {
-        let ended = contender.end(ENDS_WITHIN);
-        assert!(ended.status.success(), "{ended:?}");
-    }
-    let diary = lines_of(&file, 16);
-    for pair in diary.chunks(2) {
-        let (inside, outside) = (pair[0].strip_prefix("in "), pair[1].strip_prefix("out "));
-        assert!(
-            inside.is_some() && inside == outside,
-            "two at the same time: {diary:#?}"
-        );
-    }
 }
 
 #[test]
@@ -183,44 +126,6 @@ fn the_variable_of_the_test_helpers_is_accepted() {
     assert_eq!(with_variable(&["lock", "list"]).stderr, "");
     // A node checks its variables before its settings.
     with_variable(&["serve"]).failed(2, "data-dir");
-}
-
-#[test]
-fn a_shell_can_acquire_extend_show_and_release() {
-    let cluster = TestCluster::start();
-    let run_lock = |arguments: &[&str]| run(lock(&cluster, arguments), ENDS_WITHIN);
-    let json = |arguments: &[&str]| -> Value {
-        let ended = run_lock(arguments);
-        assert!(ended.status.success(), "{ended:?}");
-        serde_json::from_str(&ended.stdout).unwrap_or_else(|e| panic!("{e}: {ended:?}"))
-    };
-    let taken = json(&["acquire", "k", "--lease", "60s", "--uuid", "u", "--json"]);
-    assert_eq!(taken["acquired"], true);
-    assert_eq!(taken["config"]["lease"], 60_000);
-    let extended = json(&["extend", "k", "--uuid", "u", "--by", "10s", "--json"]);
-    assert_eq!(extended["fencingToken"], taken["fencingToken"]);
-    let shown = json(&["show", "k", "--json"]);
-    assert_eq!(shown["fencingToken"], taken["fencingToken"]);
-    let listed = json(&["list", "--prefix", "k", "--json"]);
-    assert_eq!(listed["locks"][0]["key"], "k");
-    assert_eq!(
-        run_lock(&["release", "k", "--uuid", "another"])
-            .status
-            .code(),
-        Some(NOT_HELD)
-    );
-    assert!(run_lock(&["release", "k", "--uuid", "u"]).status.success());
-    let free = run_lock(&["show", "k"]);
-    assert_eq!(free.status.code(), Some(NOT_HELD), "{free:?}");
-    assert!(free.stderr.contains("hint: "), "{free:?}");
-
-    let mut stranger = lock(&cluster, &["show", "k"]);
-    stranger.env(
-        "EVERMIND_API_KEY",
-        "evk_0000000000000000000000000000000000000000",
-    );
-    let ended = run(stranger, ENDS_WITHIN);
-    assert_eq!(ended.status.code(), Some(REFUSED), "{ended:?}");
 }
 
 #[test]

@@ -15,25 +15,15 @@ use std::time::Duration;
 use serde_json::json;
 
 use self::job::Job;
-use self::supervision::renews_often;
-use crate::cli::scripted_node::{Answers, Node, extended, granted, obliging};
-use crate::harness::command::{Ended, run};
+use crate::harness::command::run;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Answers, Node, extended, granted, obliging, renews_often};
 use crate::harness::until;
 
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 const UNAVAILABLE: i32 = 69;
 const NOT_ACQUIRED: i32 = 75;
 const LOST: i32 = 76;
-
-impl Node {
-    fn run(&self, words: &[&str]) -> Ended {
-        let mut command = evermind();
-        let front = ["lock", "run", "k", "--api-key", "evk", "--url", &self.url];
-        command.args(front).args(words);
-        run(command, ENDS_WITHIN)
-    }
-}
 
 /// Runs a job with a lease of 1 min until it has sent `count` extends, and asserts that it succeeds.
 /// Returns the `extendBy` of each.
@@ -109,19 +99,6 @@ fn the_command_is_killed_before_the_deadline_if_the_cluster_is_silent() {
     // The node starts to count the lease when the request arrives, or later.
     let deadline_ms = node.first_ms.lock().unwrap().unwrap() + 6000;
     assert!(last < deadline_ms, "wrote at {last}, after {deadline_ms}");
-}
-
-#[test]
-fn the_command_is_terminated_when_the_lock_is_lost() {
-    let node = Node::new(|path, body| {
-        Some(match path {
-            "/lock/acquire" => renews_often(path, body)?,
-            _ => (404, json!({ "code": "lock_not_found", "message": "gone" })),
-        })
-    });
-    let ended = node.run(&["--lease", "1m", "--", "sleep", "600"]);
-    ended.failed(LOST, "error: the lock was lost: gone");
-    assert_eq!(node.paths(), ["acquire", "extend", "release"]);
 }
 
 #[test]

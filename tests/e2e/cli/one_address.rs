@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::Node;
 use crate::harness::command::{Ended, run};
 use crate::harness::http::Request;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::Node;
 use crate::harness::{TestCluster, until};
 
 const SOON: Duration = Duration::from_secs(20);

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::dev::{Dev, fixture, run_beside};
+use super::dev::{fixture, run_beside};
 use crate::harness::command::{Ended, run};
+use crate::harness::dev::Dev;
 use crate::harness::process::evermind;
 
 const NOT_HELD: i32 = 3;

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::cli::scripted_node::Node;
 use crate::harness::command::{Running, run};
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::Node;
 use crate::harness::{TestCluster, until};
 
 pub(super) const SOON: Duration = Duration::from_secs(40);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::Node;
 use crate::harness::command::run;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::Node;
 
 #[test]
 fn a_cluster_at_version_1_is_referred_to_release_0_2_0() {

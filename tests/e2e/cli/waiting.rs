@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::scripted_node::Node;
 use crate::harness::command::run;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::Node;
 
 const SOON: Duration = Duration::from_secs(30);
 

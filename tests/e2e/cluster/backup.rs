@@ -5,41 +5,27 @@ mod two_clusters;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::{MetadataExt as _, lchown, symlink};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::process::Command;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::harness::client::Client;
-use crate::harness::cluster::{NODES, Serve, remove_flag, serve_arguments};
+use crate::harness::cluster::NODES;
 use crate::harness::command::{Ended, Running, run};
 use crate::harness::history::History;
 use crate::harness::http::Request;
 use crate::harness::load::under_load;
-use crate::harness::process::{NodeProcess, evermind};
+use crate::harness::restore::{
+    admin, assert_owner, command, give_away, last_event, node, start, tree,
+};
 use crate::harness::{TestCluster, until};
 
 const ENDS_WITHIN: Duration = Duration::from_mins(1);
 /// An upper bound on the grants per second of any cluster.
 const TOKENS_PER_SECOND: u64 = 1 << 20;
-
-/// An `evermind` command with these space-separated arguments.
-fn command(words: &str) -> Command {
-    let mut command = evermind();
-    command.args(words.split_whitespace());
-    command
-}
-
-/// An `evermind` command with the admin token.
-fn admin(cluster: &TestCluster, words: &str, urls: &str) -> Command {
-    let mut command = command(words);
-    command.args(["--url", urls, "--admin-token-file"]);
-    command.arg(cluster.dir().join("admin-token"));
-    command
-}
 
 #[track_caller]
 fn succeeds(command: Command) -> Ended {
@@ -65,160 +51,8 @@ fn restore(file: &Path, data_dir: &Path, more: &str) -> Value {
     succeeds(restore).json()
 }
 
-/// A node that is not a member of the first cluster. `which` selects its ports: 0 to 2. Its seed
-/// is the restored node, which has the ports 0.
-fn node(cluster: &TestCluster, id: u64, data_dir: &Path, which: u16) -> NodeProcess {
-    let address = |port| -> std::net::SocketAddr {
-        format!("127.0.0.1:{}", cluster.spare_port(port))
-            .parse()
-            .unwrap()
-    };
-    let (http, peer) = (address(which), address(which + 3));
-    let members = address(3).to_string();
-    let mut arguments = serve_arguments(&Serve {
-        id,
-        data_dir,
-        http,
-        peer,
-        members: &members,
-        dir: cluster.dir(),
-    });
-    if which == 0 {
-        // A recovered directory keeps its name.
-        remove_flag(&mut arguments, "--name");
-    }
-    let log = cluster.dir().join(format!("new-node-{id}.log"));
-    NodeProcess::new(id, http, data_dir.into(), log, arguments)
-}
-
-fn client(cluster: &TestCluster, node: &NodeProcess) -> Client {
-    Client {
-        address: node.http,
-        api_key: cluster.api_key.clone(),
-    }
-}
-
-#[track_caller]
-fn start(cluster: &TestCluster, node: &NodeProcess) -> Client {
-    node.start();
-    let client = client(cluster, node);
-    until(
-        "the restored node is ready",
-        Duration::from_secs(30),
-        || {
-            assert!(node.is_running(), "the node exited: {}", node.log_text());
-            let ready = client.try_send(&Request::get("/readyz")).ok()?;
-            (ready.status == 200).then_some(())
-        },
-    );
-    client
-}
-
 fn try_once(client: &Client, key: &str, uuid: &str) -> crate::harness::http::Answer {
     client.acquire(&json!({"key": key, "uuid": uuid, "lease": 10_000, "retryAttempts": 0}))
-}
-
-/// Returns the inode, the owner and the time of the last change of everything in a directory.
-fn tree(path: &Path) -> BTreeMap<PathBuf, (u64, u32, SystemTime)> {
-    let found = path.symlink_metadata().unwrap();
-    let entries = path.read_dir().into_iter().flatten();
-    let below = entries.flat_map(|entry| tree(&entry.unwrap().path()));
-    let itself = (found.ino(), found.uid(), found.modified().unwrap());
-    below.chain([(path.to_owned(), itself)]).collect()
-}
-
-/// Changes a directory's owner if the tests run as root. Returns its owner.
-fn give_away(dir: &Path) -> u32 {
-    for path in tree(dir).keys() {
-        let _ = lchown(path, Some(65_534), None);
-    }
-    dir.metadata().unwrap().uid()
-}
-
-#[track_caller]
-fn assert_owner(dir: &Path, owner: u32) {
-    let files = tree(dir);
-    assert!(
-        files.values().all(|(_, uid, _)| *uid == owner),
-        "{files:#?}"
-    );
-}
-
-fn last_event(cluster: &TestCluster, client: &Client) -> Value {
-    let request = Request::get("/admin/audit?limit=1").bearer(&cluster.admin_token);
-    client.send(&request).json()["events"][0].take()
-}
-
-#[test]
-fn a_backup_goes_through_pipes_and_its_restore_is_reported() {
-    let cluster = TestCluster::start();
-    // Creating a licence adds an audit event.
-    cluster.licence("team", &json!({}));
-    let link = cluster.dir().join("stdout");
-    symlink("/dev/stdout", &link).unwrap();
-    let mut to_link = admin(&cluster, "backup save", &cluster.urls());
-    to_link.arg(&link);
-    run(to_link, ENDS_WITHIN).failed(2, "not a regular file");
-    assert!(link.is_symlink());
-    run(command("backup verify /no/such.backup"), ENDS_WITHIN).failed(1, "check the path");
-    run(command("backup verify /bin/sh"), ENDS_WITHIN).failed(1, "not compressed");
-
-    let mut to_stdout = admin(&cluster, "backup save -", &cluster.urls());
-    let saved = to_stdout.current_dir(cluster.dir()).output().unwrap();
-    assert!(
-        saved.status.success() && !cluster.dir().join("-").exists(),
-        "{saved:?}"
-    );
-    let data_dir = cluster.dir().join("restored");
-    fs::create_dir(&data_dir).unwrap();
-    let owner = give_away(&data_dir);
-    for words in ["restore --from /dev/stdin --preview", "restore --from -"] {
-        let mut restore = command(words);
-        restore.arg("--data-dir").arg(&data_dir);
-        restore
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped());
-        let mut restore = restore.spawn().unwrap();
-        restore
-            .stdin
-            .take()
-            .unwrap()
-            .write_all(&saved.stdout)
-            .unwrap();
-        let ended = restore.wait_with_output().unwrap();
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(
-            ended.status.success() && said.contains("are valid again"),
-            "{said}"
-        );
-    }
-    assert_owner(&data_dir, owner);
-    let new = node(&cluster, 4, &data_dir, 0);
-    let client = start(&cluster, &new);
-    assert_eq!(last_event(&cluster, &client)["action"], "restore-backup");
-
-    // The old cluster still runs.
-    let urls = format!("{},http://{}", cluster.urls(), new.http);
-    for (words, code) in [("cluster", 69), ("cluster remove 1", 69), ("doctor", 2)] {
-        let mut command = command(words);
-        command
-            .env("EVERMIND_BASE_URL", &urls)
-            .env("EVERMIND_API_KEY", &cluster.api_key)
-            .env("EVERMIND_ADMIN_TOKEN", &cluster.admin_token);
-        let ended = run(command, ENDS_WITHIN);
-        assert_eq!(ended.status.code(), Some(code), "{ended:?}");
-        assert!(
-            (ended.stdout + &ended.stderr).contains("different clusters"),
-            "{words}"
-        );
-    }
-    let alone = admin(
-        &cluster,
-        "cluster transfer-leader",
-        &format!("http://{}", new.http),
-    );
-    run(alone, ENDS_WITHIN).failed(1, "there is no other voter");
 }
 
 #[test]

@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::harness::history::History;
 use crate::harness::http::Answer;
 use crate::harness::load::under_load;
-use crate::harness::waiter::{Waiter, minute_long};
 use crate::harness::{Caller, TestCluster, until};
 
 /// Two clock readings in whole milliseconds, and 1 ms of drift within a minute.
@@ -103,57 +102,6 @@ fn cluster_time_stops_while_no_node_runs() {
     until("the lease runs out", Duration::from_secs(10), || {
         (cluster.client(3).get("/v1/locks/k").status == 404).then_some(())
     });
-}
-
-#[test]
-fn the_queue_survives_a_crash_of_all_nodes() {
-    let cluster = TestCluster::start();
-    cluster.client(1).take("k", "holder", 60_000);
-    let line: Vec<Waiter> = (1..=5)
-        .map(|place| {
-            Waiter::join(
-                &cluster.client(place % 3 + 1),
-                "k",
-                &format!("w-{place}"),
-                place,
-            )
-        })
-        .collect();
-    cluster.kill_all();
-    drop(line);
-    cluster.start_all();
-    // The waiters reconnect within 3 s of cluster time, in reverse order. The order of the queue
-    // does not change.
-    let mut back: Vec<Waiter> = (1..=5_u64)
-        .rev()
-        .map(|place| {
-            let client = cluster.client((place + 1) % 3 + 1);
-            Waiter::send(&client, &minute_long("k", &format!("w-{place}")))
-        })
-        .collect();
-    back.reverse();
-    for id in [1, 2, 3] {
-        cluster.client(id).settle();
-    }
-    assert_eq!(
-        cluster.client(1).waiting("k"),
-        Some(5),
-        "no waiter is in the queue twice"
-    );
-
-    assert_eq!(cluster.client(1).release("k", "holder").status, 200);
-    let mut last_token = 0;
-    for (place, waiter) in (1..).zip(back) {
-        let granted = waiter.answer();
-        assert_eq!(granted.status, 200, "{granted}");
-        assert_eq!(granted.json()["config"]["uuid"], format!("w-{place}"));
-        assert!(granted.token() > last_token, "served out of order");
-        last_token = granted.token();
-        assert_eq!(
-            cluster.client(2).release("k", &format!("w-{place}")).status,
-            200
-        );
-    }
 }
 
 /// Clients of the other nodes do not notice the loss of one node.

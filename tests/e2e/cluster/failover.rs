@@ -122,47 +122,6 @@ fn kill_the_leader(
     })
 }
 
-/// A suspended leader does not notice that time has passed. When it resumes, the others have
-/// elected a new leader, and it must not answer from its stale state.
-#[test]
-fn a_suspended_leader_grants_nothing_when_it_resumes() {
-    let cluster = TestCluster::start();
-    let history = History::default();
-    let leader = cluster.leader();
-    let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
-    let old = cluster.client(leader);
-    let taken = old.take("k", "old", 60_000);
-    history.acquired(&taken);
-
-    cluster.pause(leader);
-    // The suspended node reads this request when it resumes.
-    let late = json!({"key": "late", "uuid": "late", "lease": 60_000, "retryAttempts": 0});
-    let late = Waiter::send(&old, &late);
-    let new = cluster.leader_among(&others);
-    assert_ne!(new, leader);
-    let client = cluster.client(new);
-    let released = client.release("k", "old");
-    assert_eq!(released.status, 200, "{released}");
-    let regrant = client.take("k", "new", 60_000);
-    let rival = client.take("late", "rival", 60_000);
-    assert!(regrant.token() > taken.token());
-    cluster.resume(leader);
-
-    let late = late.answer();
-    assert_ne!(late.status, 200, "granted by the old leader: {late}");
-    let seen = until(
-        "the old leader has caught up",
-        Duration::from_secs(15),
-        || {
-            let seen = old
-                .try_send(&crate::harness::http::Request::get("/v1/locks/k").bearer(&old.api_key));
-            seen.ok().filter(|seen| seen.status == 200)
-        },
-    );
-    assert_eq!(seen.token(), regrant.token(), "a stale read");
-    assert_eq!(old.get("/v1/locks/late").token(), rival.token());
-}
-
 /// A client that waits at a surviving node gets a slow response, not an error.
 #[test]
 fn a_wait_survives_the_loss_of_the_leader() {

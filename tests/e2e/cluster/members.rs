@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::history::History;
@@ -102,34 +100,4 @@ fn a_node_follows_a_leader_that_joined_while_it_was_away() {
     });
     cluster.client(away).take("k", "u", 60_000);
     assert_eq!(cluster.client(other).waiting("k"), Some(0));
-}
-
-#[test]
-fn a_failed_replacement_does_not_cost_the_old_voter() {
-    let cluster = TestCluster::start();
-    let (leader, old) = (cluster.leader(), cluster.followers()[0]);
-    cluster.join_as("learner", 4, leader);
-    let replace = json!({ "role": "voter", "replaces": old });
-    let replace = Request::json_by("PUT", "/admin/cluster/members/4", &replace);
-    let accepted = cluster
-        .client(leader)
-        .send(&replace.bearer(&cluster.admin_token));
-    assert_eq!(accepted.status, 204, "{accepted}");
-    // Before it has kept up for the 10 s that make it a voter.
-    cluster.kill(4);
-    for wanted in [
-        json!({ "role": "leaving" }),
-        json!({ "role": "learner" }),
-        json!({ "role": "voter", "replaces": leader }),
-    ] {
-        let change = Request::json_by("PUT", "/admin/cluster/members/4", &wanted);
-        let refused = cluster
-            .client(leader)
-            .send(&change.bearer(&cluster.admin_token));
-        assert_eq!(refused.status, 409, "{refused}");
-    }
-    cluster.change_member(leader, old, "voter");
-    cluster.change_member(leader, 4, "leaving");
-    cluster.await_removed(leader, 4);
-    assert_eq!(cluster.await_voters(leader, 3), NODES.into());
 }

@@ -2,7 +2,7 @@
 //!
 //! A debug build has few streams and a generous bound. The full size has 4 tenants with 256
 //! streams each on every node, and a bound of 100 ms. It needs a release build:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind hostile_streams:: --no-capture`.
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run --test e2e hostile_streams:: --no-capture`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

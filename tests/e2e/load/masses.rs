@@ -1,7 +1,7 @@
 //! One request that concerns very many locks or waiters must not hold up other clients.
 //!
 //! A debug build has small numbers and a generous bound. The full size, and the bound of 50 ms, need a release build:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run -p evermind masses:: --no-capture`.
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run --test e2e masses:: --no-capture`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -2,7 +2,7 @@
 //!
 //! `EVERMIND_SOAK_SECONDS` sets the duration (default: 20 s). The full limits apply from 1200 s on.
 //! `EVERMIND_FULL_SIZE`, which the nightly run sets, makes that the default:
-//! `EVERMIND_FULL_SIZE=1 cargo nextest run --release -p evermind --no-capture soak`
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/release/evermind cargo nextest run --test e2e --no-capture soak`
 
 use std::fs;
 use std::path::Path;

@@ -2,7 +2,7 @@
 //! an acquire that waits or is granted. A seed decides how and when each one ends.
 //!
 //! `EVERMIND_GONE_ROUNDS` sets the number of rounds (default: 2) and `EVERMIND_GONE_SEED` the seed:
-//! `EVERMIND_GONE_ROUNDS=10 cargo nextest run -p evermind --no-capture disconnected_clients`
+//! `EVERMIND_GONE_ROUNDS=10 cargo nextest run --test e2e --no-capture disconnected_clients`
 
 use std::fmt::Write as _;
 use std::thread;
@@ -266,7 +266,7 @@ fn no_lock_stays_with_a_disconnected_client() {
         u32::from_le_bytes(bytes).into()
     });
     println!(
-        "again: EVERMIND_GONE_SEED={seed} EVERMIND_GONE_ROUNDS={rounds} cargo nextest run -p evermind --no-capture disconnected_clients"
+        "again: EVERMIND_GONE_SEED={seed} EVERMIND_GONE_ROUNDS={rounds} cargo nextest run --test e2e --no-capture disconnected_clients"
     );
     // The sockets of vanished clients stay open in this process.
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();

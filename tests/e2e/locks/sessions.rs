@@ -53,25 +53,6 @@ fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
 }
 
 #[test]
-fn a_shell_keeps_many_locks_with_one_command() {
-    let cluster = TestCluster::start();
-    let evermind = |words: &[&str]| run(cluster.command(words), Duration::from_secs(20));
-    let opened = evermind(&["session", "open", "--ttl", "1m", "--owner", "ann"]);
-    let id = opened.stdout.trim_end();
-    for key in ["a", "b"] {
-        let taken = evermind(&["lock", "acquire", key, "--session", id]);
-        assert!(taken.status.success(), "{taken:?}");
-    }
-    assert_eq!(evermind(&["lock", "list"]).stdout.matches("ann").count(), 2);
-    assert!(evermind(&["session", "close", id]).status.success());
-    assert!(!evermind(&["lock", "list"]).stdout.contains("ann"));
-    // The session has ended: the command reports that and exits.
-    let late = evermind(&["lock", "acquire", "a", "--session", id]);
-    assert_eq!(late.status.code(), Some(3), "{late:?}");
-    assert!(late.stderr.contains("session open"), "{late:?}");
-}
-
-#[test]
 fn an_operator_lists_sessions_and_closes_those_of_a_deleted_key() {
     let cluster = TestCluster::start();
     let session = |words: &[&str]| {

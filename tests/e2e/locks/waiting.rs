@@ -107,7 +107,7 @@ fn a_wait_that_times_out_counts_every_attempt() {
 
 #[test]
 fn jitter_lengthens_the_wait() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::start_alone();
     cluster.client(1).take("k", "holder", 60_000);
     let body = json!({"key": "k", "retryAttempts": 2, "retryDelay": 100, "retryJitter": 300});
     let answer = cluster.client(1).acquire(&body);

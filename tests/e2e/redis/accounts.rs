@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::assert_error;
 use crate::harness::TestCluster;
 use crate::harness::http::Request;
 use crate::harness::licence::Licence;
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply};
+use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, assert_error};
 
 const LOGGED_WITHIN: Duration = Duration::from_secs(10);
 

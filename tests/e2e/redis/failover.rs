@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::assert_error;
 use crate::harness::cluster::NODES;
 use crate::harness::command::run;
 use crate::harness::http::is_timeout;
 use crate::harness::process::evermind;
-use crate::harness::redis::{Connection, MASTER_NAME, REPLY_WITHIN, Reply, encode};
+use crate::harness::redis::{Connection, MASTER_NAME, REPLY_WITHIN, Reply, assert_error, encode};
 use crate::harness::{TestCluster, until};
 
 const WITHIN: Duration = Duration::from_secs(30);

@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 
-use super::assert_error;
 use crate::harness::TestCluster;
 use crate::harness::http::{self, Request, is_timeout};
 use crate::harness::process::{EVERMIND, evermind, stripped};
-use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, encode};
+use crate::harness::redis::{Connection, REPLY_WITHIN, Reply, assert_error, encode};
 
 const FEW_FILES: u64 = 1;
 const RATE_LIMITED: u64 = 2;

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::SOON;
 use super::issuer::Issuer;
-use super::key::{Key, with};
 use super::team::{LEEWAY_S, Team, assert_problem, now_s, try_lock};
 use crate::harness::client::Client;
 use crate::harness::cluster::NODES;
 use crate::harness::http::{Answer, Connection, Request};
+use crate::harness::jwt::{Key, with};
 use crate::harness::redis::Reply;
 use crate::harness::waiter::Waiter;
 use crate::harness::{TestCluster, until};

@@ -1,8 +1,8 @@
 //! A flood of forged tokens must stall no other client, and cause few requests to the issuer.
 //!
 //! The small size has few connections and a generous bound. The full size has 300 connections at
-//! each node, and a bound of 250 ms. It needs `cargo build --profile dist`:
-//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run -p evermind tokens::flood:: --no-capture`.
+//! each node, and a bound of 250 ms. It needs `cargo build --profile dist -p evermind`:
+//! `EVERMIND_FULL_SIZE=1 EVERMIND_BIN=target/dist/evermind cargo nextest run --test e2e tokens::flood:: --no-capture`.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -14,11 +14,11 @@ use uuid::Uuid;
 
 use super::SOON;
 use super::issuer::{Health, Issuer};
-use super::key::{Key, encode};
 use super::team::{Team, try_lock};
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
 use crate::harness::http::{Connection, Request};
+use crate::harness::jwt::{Key, encode};
 use crate::load::masses::sized;
 
 /// A node fetches an issuer's keys at most once in this time, with two requests.

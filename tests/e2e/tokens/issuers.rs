@@ -6,10 +6,10 @@ use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde_json::json;
 
 use super::issuer::{DISCOVERY, Health, Issuer, JWKS, PROXIED_HOST, PROXY};
-use super::key::{Key, base64, with};
 use super::team::{Team, assert_problem, try_lock};
 use super::{SOON, cases, run_cases};
 use crate::harness::cluster::NODES;
+use crate::harness::jwt::{Key, base64, with};
 use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 

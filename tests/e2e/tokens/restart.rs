@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::key::Key;
 use super::team::Team;
 use crate::harness::TestCluster;
 use crate::harness::cluster::NODES;
+use crate::harness::jwt::Key;
 
 #[test]
 fn rules_survive_a_restart_and_a_restore() {

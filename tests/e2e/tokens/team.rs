@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::issuer::Issuer;
-use super::key::{Key, with};
 use crate::harness::TestCluster;
 use crate::harness::client::Client;
 use crate::harness::http::Answer;
+use crate::harness::jwt::{Key, with};
 use crate::harness::licence::Licence;
 
 pub(super) const SUBJECT: &str = "repo:acme/app:ref:refs/heads/main";

@@ -369,7 +369,9 @@ impl TestCluster {
             }
         }
         eprintln!("--- logs and data are kept in {}", dir.display());
-        eprintln!("--- run again: cargo nextest run -p evermind {}", self.test);
+        if let Some(target) = test_target() {
+            eprintln!("--- run again: cargo test --test {target} {}", self.test);
+        }
     }
 }
 
@@ -381,6 +383,13 @@ impl Drop for TestCluster {
             self.report(&dir);
         }
     }
+}
+
+/// The test target that this process runs, which cargo builds as `deps/TARGET-HASH`.
+fn test_target() -> Option<String> {
+    let program = std::env::current_exe().ok()?;
+    let (target, _) = program.file_name()?.to_str()?.rsplit_once('-')?;
+    program.parent()?.ends_with("deps").then(|| target.into())
 }
 
 /// The port for clients is at offset 0 to 2, and at 15 and 16 for the spare nodes.

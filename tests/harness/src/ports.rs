@@ -75,7 +75,9 @@ pub fn redis_address(http: SocketAddr) -> SocketAddr {
 
 /// Locks the block at `base`, unless another test has it or one of its ports is in use.
 fn lock_block(base: u16) -> Option<File> {
-    let dir = std::env::temp_dir().join("evermind-test-ports");
+    // One user could not write the reservations that another has left behind.
+    let user = rustix::process::getuid().as_raw();
+    let dir = std::env::temp_dir().join(format!("evermind-test-ports-{user}"));
     fs::create_dir_all(&dir).expect("a directory for port reservations");
     let lock = File::create(dir.join(base.to_string())).expect("a reservation file");
     let mut ports = (base..base + BLOCK_PORTS).flat_map(|port| [port, port - REDIS_PORTS_BELOW]);

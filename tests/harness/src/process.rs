@@ -30,6 +30,16 @@ pub static EVERMIND: LazyLock<PathBuf> = LazyLock::new(|| {
     dir.join("evermind")
 });
 
+/// Returns the warning that `dev` and `bench` must print. It is empty for an optimised binary.
+pub fn build_warning() -> &'static str {
+    if EVERMIND.ends_with("debug/evermind") {
+        "warning: this is an unoptimised debug build, many times slower than a release build\n\
+         hint: `cargo build --release -p evermind` builds target/release/evermind\n"
+    } else {
+        ""
+    }
+}
+
 /// A node: its address, data and log, and its process while it runs.
 #[derive(Debug)]
 pub struct NodeProcess {

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{ENDS_WITHIN, UNAVAILABLE};
-use crate::cli::scripted_node::{Node, obliging};
 use crate::harness::command::run;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Node, obliging};
 
 fn refusal(status: u16, code: &str) -> (u16, Value) {
     (status, json!({ "code": code, "message": "refused" }))

@@ -7,10 +7,10 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::LOST;
-use crate::cli::scripted_node::{Node, granted};
 use crate::cli::session_run::{SOON, alive};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Node, granted};
 use crate::harness::{TestCluster, until};
 
 /// Opens a session that nothing keeps alive. Returns its id.

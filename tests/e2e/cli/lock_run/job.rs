@@ -10,9 +10,9 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use super::ENDS_WITHIN;
-use crate::cli::scripted_node::{Answers, Node};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Answers, Node};
 use crate::harness::until;
 
 /// `work NAME` writes its process id to `NAME.pid`, and then appends to `NAME` for at most a minute

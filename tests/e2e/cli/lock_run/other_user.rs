@@ -13,8 +13,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 
-use crate::cli::scripted_node::{Node, granted, obliging};
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Node, granted, obliging};
 use crate::harness::until::until_or;
 
 const SOON: Duration = Duration::from_secs(20);

@@ -9,9 +9,9 @@ use nix::sys::signal::{Signal, kill};
 use super::job::Job;
 use super::supervision::{healthy, never_extends};
 use super::{ENDS_WITHIN, LOST};
-use crate::cli::scripted_node::Answers;
 use crate::harness::command::Running;
 use crate::harness::process::{evermind, stripped};
+use crate::harness::scripted_node::Answers;
 use crate::harness::until;
 
 /// Replaces `/bin/ps`. While the file `once` exists, one run succeeds. Every other run hangs until

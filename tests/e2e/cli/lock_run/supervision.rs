@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use super::job::Job;
 use super::{ENDS_WITHIN, LOST};
-use crate::cli::scripted_node::{Node, extended, obliging};
 use crate::harness::command::Running;
 use crate::harness::process::evermind;
+use crate::harness::scripted_node::{Node, extended, obliging, renews_often};
 use crate::harness::until;
 
 pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
@@ -21,15 +21,6 @@ pub(super) fn healthy(path: &str, body: &Value) -> Option<(u16, Value)> {
         "/lock/extend" => Some(extended(3_000)),
         _ => obliging(path, body),
     }
-}
-
-/// Makes a lease of 1 min due for an extension about every second, with 35 s to spare.
-pub(super) fn renews_often(path: &str, body: &Value) -> Option<(u16, Value)> {
-    let (status, mut answer) = obliging(path, body)?;
-    if path != "/lock/release" {
-        answer["expiresIn"] = 41_500.into();
-    }
-    Some((status, answer))
 }
 
 pub(super) fn never_extends(path: &str, body: &Value) -> Option<(u16, Value)> {

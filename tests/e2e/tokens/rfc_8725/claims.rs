@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::harness::TestCluster;
+use crate::harness::jwt::Key;
 use crate::tokens::issuer::{DISCOVERY, Issuer, JWKS};
-use crate::tokens::key::Key;
 use crate::tokens::team::{LEEWAY_S, Team, now_s};
 
 fn with_header(team: &Team<'_>, changes: &Value) -> String {

@@ -5,8 +5,8 @@ use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 
 use crate::harness::TestCluster;
+use crate::harness::jwt::{Key, base64, encode, with};
 use crate::tokens::issuer::Issuer;
-use crate::tokens::key::{Key, base64, encode, with};
 use crate::tokens::team::{Team, assert_problem};
 
 /// Creates a team whose issuer publishes `keys` in addition to its own.

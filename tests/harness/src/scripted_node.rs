@@ -4,30 +4,34 @@ use std::collections::HashSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use crate::command::{Ended, run};
+use crate::process::evermind;
+
+const ENDS_WITHIN: Duration = Duration::from_secs(40);
 /// A deliberately wrong `Date` header.
 const DATE: &str = "Thu, 01 Jan 2026 00:00:00 GMT";
 
 /// Returns the status and body for a request, or `None` for no response.
-pub(crate) type Answers = fn(path: &str, body: &Value) -> Option<(u16, Value)>;
+pub type Answers = fn(path: &str, body: &Value) -> Option<(u16, Value)>;
 
-pub(crate) struct Node {
-    pub(crate) url: String,
-    pub(crate) seen: Arc<Mutex<Vec<(String, Value)>>>,
+pub struct Node {
+    pub url: String,
+    pub seen: Arc<Mutex<Vec<(String, Value)>>>,
     /// The time of the first connection, in ms since the Unix epoch.
-    pub(crate) first_ms: Arc<Mutex<Option<u128>>>,
+    pub first_ms: Arc<Mutex<Option<u128>>>,
 }
 
 impl Node {
-    pub(crate) fn new(answers: Answers) -> Self {
+    pub fn new(answers: Answers) -> Self {
         Self::with_headers("", answers)
     }
 
     /// Starts a node that adds `headers`, each with its CRLF, to every response.
-    pub(crate) fn with_headers(headers: &'static str, answers: Answers) -> Self {
+    pub fn with_headers(headers: &'static str, answers: Answers) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -50,7 +54,15 @@ impl Node {
         }
     }
 
-    pub(crate) fn paths(&self) -> Vec<String> {
+    /// Runs `evermind lock run k` against this node, with these further arguments.
+    pub fn run(&self, words: &[&str]) -> Ended {
+        let mut command = evermind();
+        let front = ["lock", "run", "k", "--api-key", "evk", "--url", &self.url];
+        command.args(front).args(words);
+        run(command, ENDS_WITHIN)
+    }
+
+    pub fn paths(&self) -> Vec<String> {
         let seen = self.seen.lock().unwrap();
         seen.iter()
             .map(|(path, _)| path.trim_start_matches("/lock/").to_owned())
@@ -124,7 +136,7 @@ fn converse(
 }
 
 /// A grant of the whole lease, with the fencing token 42.
-pub(crate) fn granted(body: &Value) -> (u16, Value) {
+pub fn granted(body: &Value) -> (u16, Value) {
     let config = json!({ "key": "k", "uuid": body["uuid"], "fifo": false,
         "retryAttempts": 0, "retryDelay": 0, "retryJitter": 0 });
     let lease = &body["lease"];
@@ -136,7 +148,7 @@ pub(crate) fn granted(body: &Value) -> (u16, Value) {
 }
 
 /// An extension that leaves `expires_in_ms` of the lease.
-pub(crate) fn extended(expires_in_ms: u64) -> (u16, Value) {
+pub fn extended(expires_in_ms: u64) -> (u16, Value) {
     let body = json!({ "extended": true, "message": null, "fencingToken": 42,
         "expiresIn": expires_in_ms });
     (200, body)
@@ -144,10 +156,19 @@ pub(crate) fn extended(expires_in_ms: u64) -> (u16, Value) {
 
 /// Grants every request.
 #[allow(clippy::unnecessary_wraps, reason = "it is used as `Answers`")]
-pub(crate) fn obliging(path: &str, body: &Value) -> Option<(u16, Value)> {
+pub fn obliging(path: &str, body: &Value) -> Option<(u16, Value)> {
     Some(match path {
         "/lock/acquire" => granted(body),
         "/lock/extend" => extended(1000),
         _ => (200, json!({ "released": true, "message": null })),
     })
+}
+
+/// Makes a lease of 1 min due for an extension about every second, with 35 s to spare.
+pub fn renews_often(path: &str, body: &Value) -> Option<(u16, Value)> {
+    let (status, mut answer) = obliging(path, body)?;
+    if path != "/lock/release" {
+        answer["expiresIn"] = 41_500.into();
+    }
+    Some((status, answer))
 }

@@ -4,9 +4,11 @@
 use serde_json::json;
 
 use crate::harness::TestCluster;
+use crate::permit::Permit;
 
 #[test]
 fn a_repeated_acquire_is_one_grant() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let body = json!({"key": "k", "lease": 60_000});
     let first = cluster.client(1).post_once("/lock/acquire", "op-1", &body);
@@ -43,6 +45,7 @@ fn a_repeated_acquire_is_one_grant() {
 
 #[test]
 fn a_repeated_extend_extends_once() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let client = cluster.client(1);
     client.take("k", "u", 60_000);
@@ -69,6 +72,7 @@ fn a_repeated_extend_extends_once() {
 
 #[test]
 fn a_repeated_release_does_not_end_a_later_grant() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let client = cluster.client(1);
     client.take("k", "u", 60_000);
@@ -86,7 +90,8 @@ fn a_repeated_release_does_not_end_a_later_grant() {
 
 #[test]
 fn an_idempotency_key_is_valid_for_one_endpoint() {
-    let cluster = TestCluster::start();
+    let _permit = Permit::acquire();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let acquire = json!({"key": "k", "uuid": "u", "lease": 60_000});
     assert_eq!(

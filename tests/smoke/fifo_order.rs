@@ -10,6 +10,7 @@ use crate::harness::history::History;
 use crate::harness::http::{Answer, Connection};
 use crate::harness::waiter::minute_long;
 use crate::harness::{Caller, TestCluster, until};
+use crate::permit::Permit;
 
 const WAITERS: u64 = 50;
 /// The leader is killed after this grant.
@@ -91,6 +92,7 @@ impl Drop for GiveUp<'_> {
 
 #[test]
 fn fifty_waiters_are_granted_in_order_over_a_failover() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let history = History::default();
     let (sender, served) = channel();

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use super::node::Node;
 use super::{ARCHIVES, tar};
-use crate::harness::redis::Reply;
-use crate::redis::assert_error;
+use crate::harness::redis::{Reply, assert_error};
+use crate::permit::Permit;
 
 #[test]
 fn locks_of_redis_clients_need_cluster_version_3() {
+    let _permit = Permit::acquire();
     let node = Node::prepare();
     let archive = Path::new(ARCHIVES).join("0.2.0.tar.gz");
     tar("-xz", &archive, node.dir(), &[]);

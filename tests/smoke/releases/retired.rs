@@ -19,6 +19,7 @@ use serde_json::json;
 
 use super::node::{API_KEY, Node};
 use super::{ARCHIVES, tar};
+use crate::permit::Permit;
 
 /// Returns a stopped node, with a member of the archive unpacked under the name `to`.
 fn unpack(member: &str, to: &str) -> Node {
@@ -73,6 +74,7 @@ fn assert_keeps_the_lock(node: &Node) {
 
 #[test]
 fn a_directory_that_needs_version_1_is_refused_and_stays_unchanged() {
+    let _permit = Permit::acquire();
     for member in ["0.1.0", "version-1", "version-1-restored", "raised"] {
         let node = unpack(member, "data");
         let data = node.dir().join("data");
@@ -87,6 +89,7 @@ fn a_directory_that_needs_version_1_is_refused_and_stays_unchanged() {
 
 #[test]
 fn the_checks_before_a_start_report_a_directory_that_needs_version_1() {
+    let _permit = Permit::acquire();
     for member in ["version-1-restored", "raised"] {
         let node = unpack(member, "data");
         assert_command_is_refused(
@@ -100,6 +103,7 @@ fn the_checks_before_a_start_report_a_directory_that_needs_version_1() {
 
 #[test]
 fn a_backup_of_version_1_is_refused() {
+    let _permit = Permit::acquire();
     let node = unpack("version-1.backup", "backup");
     let before = contents(node.dir());
     assert_command_is_refused(&node, "restore --from backup --data-dir data");
@@ -108,6 +112,7 @@ fn a_backup_of_version_1_is_refused() {
 
 #[test]
 fn a_backup_from_after_the_raise_is_restored() {
+    let _permit = Permit::acquire();
     let node = unpack("raised.backup", "backup");
     node.run("restore --from backup --data-dir data");
     assert_keeps_the_lock(&node);
@@ -115,5 +120,6 @@ fn a_backup_from_after_the_raise_is_restored() {
 
 #[test]
 fn a_directory_that_release_0_2_0_restored_after_the_raise_opens() {
+    let _permit = Permit::acquire();
     assert_keeps_the_lock(&unpack("raised-restored", "data"));
 }

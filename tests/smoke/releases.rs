@@ -15,8 +15,9 @@ use std::process::Command;
 use serde_json::Value;
 
 use self::node::{API_KEY, Node};
+use crate::permit::Permit;
 
-const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/releases");
+const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/smoke/releases");
 
 fn tar(verb: &str, archive: &Path, dir: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
@@ -76,12 +77,14 @@ fn assert_responds_as_recorded(node: &Node) {
 
 #[test]
 fn the_data_directory_of_each_release_opens() {
+    let _permit = Permit::acquire();
     releases().iter().for_each(assert_responds_as_recorded);
 }
 
 /// Fails if a rule of a released cluster version has changed.
 #[test]
 fn the_log_of_each_release_replays_to_the_recorded_state() {
+    let _permit = Permit::acquire();
     for node in releases() {
         fs::remove_dir_all(node.dir().join("data/table")).unwrap();
         assert_responds_as_recorded(&node);
@@ -90,6 +93,7 @@ fn the_log_of_each_release_replays_to_the_recorded_state() {
 
 #[test]
 fn the_backup_of_each_release_is_restored() {
+    let _permit = Permit::acquire();
     for node in releases() {
         fs::remove_dir_all(node.dir().join("data")).unwrap();
         node.run("restore --from backup --data-dir data");
@@ -109,12 +113,13 @@ fn the_backup_of_each_release_is_restored() {
 
 #[test]
 fn this_version_has_an_archive() {
+    let _permit = Permit::acquire();
     let archive = Path::new(ARCHIVES).join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
     if !archive.exists() && std::env::var_os("UPDATE_GOLDEN").is_some() {
         recording::record(&archive);
     }
     assert!(
         archive.exists(),
-        "UPDATE_GOLDEN=1 cargo test -p evermind --test e2e this_version_has_an_archive"
+        "UPDATE_GOLDEN=1 cargo test --test smoke this_version_has_an_archive"
     );
 }

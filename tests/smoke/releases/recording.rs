@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::node::{ADMIN_TOKEN, API_KEY, Node};
 use super::tar;
-use crate::tokens::key::Key;
+use crate::harness::jwt::Key;
 
 /// Fields that depend on the time or the request, or that are prose.
 const UNSTABLE: &[&str] = &[

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::http::{Answer, Request};
 use crate::harness::{TestCluster, until};
+use crate::permit::Permit;
 
 /// Asserts that an error response has the operation's fields and the RFC 9457 fields.
 #[track_caller]
@@ -35,6 +36,7 @@ fn assert_problem_body(answer: &Answer, status: u16, code: &str) {
 
 #[test]
 fn a_lock_is_acquired_extended_and_released() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let client = cluster.client(cluster.leader());
 
@@ -77,7 +79,8 @@ fn a_lock_is_acquired_extended_and_released() {
 
 #[test]
 fn omitted_fields_have_the_documented_defaults() {
-    let cluster = TestCluster::start();
+    let _permit = Permit::acquire();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let answer = client.acquire(&json!({"key": "k"}));
     assert_eq!(answer.status, 200, "{answer}");
@@ -100,6 +103,7 @@ fn omitted_fields_have_the_documented_defaults() {
 
 #[test]
 fn an_acquire_by_the_holder_returns_the_same_grant() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let token = cluster.client(1).take("k", "u-1", 60_000).token();
     for id in [1, 2, 3] {
@@ -112,7 +116,8 @@ fn an_acquire_by_the_holder_returns_the_same_grant() {
 
 #[test]
 fn each_refusal_has_the_documented_status_and_code() {
-    let cluster = TestCluster::start();
+    let _permit = Permit::acquire();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let token = client.take("k", "u-1", 60_000).token();
 
@@ -153,6 +158,7 @@ fn each_refusal_has_the_documented_status_and_code() {
 
 #[test]
 fn soft_fail_returns_errors_with_status_200() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let client = cluster.client(2);
     client.take("k", "u-1", 60_000);
@@ -188,6 +194,7 @@ fn soft_fail_returns_errors_with_status_200() {
 
 #[test]
 fn a_lease_expires_and_never_early() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     let client = cluster.client(1);
     let taken = client.take("k", "u-1", 700);
@@ -206,7 +213,8 @@ fn a_lease_expires_and_never_early() {
 
 #[test]
 fn held_locks_can_be_shown_and_listed() {
-    let cluster = TestCluster::start();
+    let _permit = Permit::acquire();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     assert_problem(&client.get("/v1/locks/nobody"), 404, "lock_not_found");
 
@@ -257,6 +265,7 @@ fn held_locks_can_be_shown_and_listed() {
 
 #[test]
 fn every_node_reports_the_cluster_and_its_readiness() {
+    let _permit = Permit::acquire();
     let cluster = TestCluster::start();
     cluster.await_members_recorded();
     let leader = cluster.leader();
@@ -298,7 +307,8 @@ fn every_node_reports_the_cluster_and_its_readiness() {
 
 #[test]
 fn a_request_id_is_returned() {
-    let cluster = TestCluster::start();
+    let _permit = Permit::acquire();
+    let cluster = TestCluster::start_alone();
     let client = cluster.client(1);
     let ask = |id: &str| {
         let body = json!({"key": "free", "uuid": "u"});

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 static RSA: LazyLock<RsaKeyPair> =
     LazyLock::new(|| RsaKeyPair::generate(KeySize::Rsa2048).unwrap());
 
-pub(super) fn base64(bytes: impl AsRef<[u8]>) -> String {
+pub fn base64(bytes: impl AsRef<[u8]>) -> String {
     BASE64URL_NOPAD.encode(bytes.as_ref())
 }
 
 /// Returns `object` with the fields of `changes`. A `null` removes its field.
-pub(super) fn with(mut object: Value, changes: &Value) -> Value {
+pub fn with(mut object: Value, changes: &Value) -> Value {
     let fields = object.as_object_mut().unwrap();
     fields.extend(changes.as_object().unwrap().clone());
     fields.retain(|_, value| !value.is_null());
@@ -25,7 +25,7 @@ pub(super) fn with(mut object: Value, changes: &Value) -> Value {
 }
 
 /// Encodes a token whose signature is the result of `sign`.
-pub(super) fn encode(
+pub fn encode(
     header: impl AsRef<[u8]>,
     claims: impl AsRef<[u8]>,
     sign: impl FnOnce(&[u8]) -> Vec<u8>,
@@ -41,14 +41,14 @@ enum Pair {
 }
 
 /// A private key for one algorithm.
-pub(crate) struct Key {
+pub struct Key {
     id: String,
     algorithm: &'static str,
     pair: Pair,
 }
 
 impl Key {
-    pub(crate) fn new(id: &str, algorithm: &'static str) -> Self {
+    pub fn new(id: &str, algorithm: &'static str) -> Self {
         let ecdsa = |curve| Pair::Ecdsa(EcdsaKeyPair::generate(curve).unwrap());
         let pair = match algorithm {
             "ES256" => ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING),
@@ -64,7 +64,7 @@ impl Key {
     }
 
     /// The public key: an `RSAPublicKey` in DER, or a point.
-    pub(super) fn public(&self) -> &[u8] {
+    pub fn public(&self) -> &[u8] {
         match &self.pair {
             Pair::Rsa => RSA.public_key().as_ref(),
             Pair::Ecdsa(pair) => pair.public_key().as_ref(),
@@ -73,7 +73,7 @@ impl Key {
     }
 
     /// The public key as a JWK (RFC 7518, section 6).
-    pub(crate) fn jwk(&self) -> Value {
+    pub fn jwk(&self) -> Value {
         let public = self.public();
         let parameters = match self.pair {
             // Two DER headers and a sign byte precede the modulus.
@@ -89,20 +89,20 @@ impl Key {
         with(parameters, &usage)
     }
 
-    pub(super) fn header(&self) -> Value {
+    pub fn header(&self) -> Value {
         json!({ "alg": self.algorithm, "kid": self.id, "typ": "JWT" })
     }
 
-    pub(crate) fn sign(&self, claims: &Value) -> String {
+    pub fn sign(&self, claims: &Value) -> String {
         self.sign_with(&json!({}), claims)
     }
 
     /// Signs with this key's algorithm, even if the `changes` to the header name another.
-    pub(super) fn sign_with(&self, changes: &Value, claims: &Value) -> String {
+    pub fn sign_with(&self, changes: &Value, claims: &Value) -> String {
         self.sign_bytes(with(self.header(), changes).to_string(), claims.to_string())
     }
 
-    pub(super) fn sign_bytes(&self, header: impl AsRef<[u8]>, claims: impl AsRef<[u8]>) -> String {
+    pub fn sign_bytes(&self, header: impl AsRef<[u8]>, claims: impl AsRef<[u8]>) -> String {
         encode(header, claims, |message| self.signature(message))
     }
 

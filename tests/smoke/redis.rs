@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::assert_error;
-use crate::harness::redis::{Reply, encode};
+use crate::harness::redis::{Reply, assert_error, encode};
 use crate::harness::waiter::Waiter;
 use crate::harness::{TestCluster, until};
+use crate::permit::Permit;
 
 const WITHIN: Duration = Duration::from_secs(30);
 const LEASE_MS: u64 = 600_000;
 
 #[test]
 fn redis_and_native_clients_share_the_locks() {
+    let _permit = Permit::acquire();
     let cluster = &TestCluster::start_with_redis(&[]);
     a_native_lock_is_never_changed(cluster);
     a_native_waiter_follows_a_redis_holder(cluster);
