@@ -29,7 +29,7 @@ fn try_key(client: &Client) -> Answer {
 }
 
 #[test]
-fn creating_and_deleting_a_key_applies_on_every_node_immediately() {
+fn slow_creating_and_deleting_a_key_applies_on_every_node_immediately() {
     let cluster = TestCluster::start();
     let licence = cluster.licence("team", &json!({}));
     let history = History::default();
@@ -226,7 +226,7 @@ fn no_key_makes_two_identities_share_a_lock() {
 }
 
 #[test]
-fn no_key_is_written_to_disk_or_to_a_log() {
+fn slow_no_key_is_written_to_disk_or_to_a_log() {
     let cluster = TestCluster::start_with(&["--log-level", "debug", "--log-bytes-kept", "4000"]);
     let mut secrets = vec![cluster.api_key.clone(), cluster.admin_token.clone()];
     let licence = cluster.licence("team", &json!({}));

@@ -54,7 +54,7 @@ const SLOW_HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nX-Slow: ";
 
 /// The server closes the connection of a client that stops sending, after the documented time.
 #[test]
-fn a_stalled_client_is_disconnected() {
+fn slow_a_stalled_client_is_disconnected() {
     let cluster = TestCluster::start();
     let node = cluster.node(2);
     let expecting = format!(

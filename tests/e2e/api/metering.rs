@@ -30,7 +30,7 @@ struct Answers {
 }
 
 #[test]
-fn usage_is_exact_while_the_leader_is_killed_ten_times() {
+fn slow_usage_is_exact_while_the_leader_is_killed_ten_times() {
     let cluster = TestCluster::start();
     let licence = cluster.licence("metered", &json!({}));
     let api_key = cluster.make_key(1, &licence);

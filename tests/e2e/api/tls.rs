@@ -124,7 +124,7 @@ fn clients_fail_over_with_tls_and_refuse_another_ca() {
 }
 
 #[test]
-fn clients_use_tls_and_a_new_node_joins_with_its_certificate() {
+fn slow_clients_use_tls_and_a_new_node_joins_with_its_certificate() {
     let cluster = TestCluster::prepare();
     let tls = make_certificates(&cluster, "live");
     for id in NODES {
@@ -219,7 +219,7 @@ fn restart_each(cluster: &TestCluster, load: &Load, command: impl Fn(u64) -> Com
 }
 
 #[test]
-fn a_running_cluster_changes_to_tls_then_its_ca_and_its_secret() {
+fn slow_a_running_cluster_changes_to_tls_then_its_ca_and_its_secret() {
     let cluster = TestCluster::start();
     let old = make_certificates(&cluster, "live");
     let new = make_certificates(&cluster, "next");

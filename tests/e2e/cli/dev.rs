@@ -30,7 +30,7 @@ fn kill_nine(pid: u32) {
 }
 
 #[test]
-fn the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
+fn slow_the_demo_has_a_queue_and_a_deadlock_and_outlasts_a_killed_node() {
     let ports = Ports::reserve_for_dev();
     let mut command = dev(&ports, None);
     command.arg("--demo");
@@ -151,7 +151,7 @@ fn a_port_in_use_is_reported_with_a_hint() {
 }
 
 #[test]
-fn a_data_directory_can_be_reused() {
+fn slow_a_data_directory_can_be_reused() {
     let ports = Ports::reserve_for_dev();
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");

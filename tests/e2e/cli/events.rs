@@ -26,7 +26,7 @@ fn next(watching: &Running) -> Value {
 }
 
 #[test]
-fn every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
+fn slow_every_watcher_sees_each_change_once_and_in_order_while_nodes_are_killed() {
     let cluster = TestCluster::start();
     let urls = cluster.urls();
     let client = Client::new(urls.split(','), &cluster.api_key)

@@ -89,7 +89,7 @@ fn every_operation_gets_past_a_frozen_node_in_time() {
 }
 
 #[test]
-fn a_wait_continues_when_its_node_freezes() {
+fn slow_a_wait_continues_when_its_node_freezes() {
     let cluster = TestCluster::start();
     let (leader, frozen) = (cluster.leader(), cluster.followers()[0]);
     // Long enough for the cluster to consider the frozen node dead and to drop its waiters.

@@ -96,7 +96,7 @@ fn optimize(cluster: &TestCluster, arguments: &[&str]) -> Ended {
 }
 
 #[test]
-fn a_pool_that_takes_the_advice_is_charged_half() {
+fn slow_a_pool_that_takes_the_advice_is_charged_half() {
     let cluster = Arc::new(TestCluster::start());
     let optimize = |arguments: &[&str]| optimize(&cluster, arguments);
     assert!(
@@ -139,7 +139,7 @@ fn a_pool_that_takes_the_advice_is_charged_half() {
 }
 
 #[test]
-fn a_lock_is_measured_and_replayed_with_other_settings() {
+fn slow_a_lock_is_measured_and_replayed_with_other_settings() {
     const HOLDS: u64 = 240;
     const TRIES: u64 = 800;
     /// Too long, however slow the machine is.
@@ -217,7 +217,7 @@ fn a_lock_is_measured_and_replayed_with_other_settings() {
 }
 
 #[test]
-fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_has_enough_data() {
+fn slow_advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_has_enough_data() {
     let cluster = TestCluster::start();
     let hold = |node, times| {
         for _ in 0..times {
@@ -247,7 +247,7 @@ fn advice_survives_a_failover_and_a_restarted_node_is_silent_until_it_has_enough
 }
 
 #[test]
-fn advised_leases_outlast_the_slowest_failover() {
+fn slow_advised_leases_outlast_the_slowest_failover() {
     const GAP_MS: u64 = 3_000;
     let cluster = TestCluster::start();
     let (leader, followers) = (cluster.leader(), cluster.followers());

@@ -52,7 +52,7 @@ fn keep_alives(node: &Node) -> usize {
 }
 
 #[test]
-fn the_session_ends_with_its_script() {
+fn slow_the_session_ends_with_its_script() {
     let cluster = TestCluster::start();
     let lock = || cluster.client(1).get("/v1/locks/k");
     // A third of this ttl is longer than the test waits for the end of the output.

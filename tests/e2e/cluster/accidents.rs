@@ -38,7 +38,7 @@ fn lose_all_disks(cluster: &TestCluster) {
 }
 
 #[test]
-fn after_all_disks_are_lost_only_the_record_or_the_flag_protects_a_held_lock() {
+fn slow_after_all_disks_are_lost_only_the_record_or_the_flag_protects_a_held_lock() {
     let cluster = TestCluster::start_named();
     let mut held = HeldLock::acquire(&cluster, 1);
     lose_all_disks(&cluster);

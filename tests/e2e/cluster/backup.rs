@@ -287,7 +287,7 @@ fn disks_that_were_put_back_grant_no_token_twice() {
 }
 
 #[test]
-fn a_restored_node_grows_to_a_cluster_of_three() {
+fn slow_a_restored_node_grows_to_a_cluster_of_three() {
     let cluster = TestCluster::start();
     let file = save(&cluster);
     cluster.kill_all();
@@ -316,7 +316,7 @@ fn a_restored_node_grows_to_a_cluster_of_three() {
 }
 
 #[test]
-fn the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
+fn slow_the_leader_saves_backups_by_itself_and_a_start_does_not_count_as_one() {
     let dir = tempfile::tempdir().unwrap();
     let named = |time: &str| dir.path().join(format!("evermind-{time}.backup"));
     let foreign = named("19690101T000000Z");

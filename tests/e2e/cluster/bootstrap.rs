@@ -155,7 +155,7 @@ fn a_wrong_token_address_or_backup_creates_nothing() {
 }
 
 #[test]
-fn lost_disks_need_a_decision_and_lower_no_token() {
+fn slow_lost_disks_need_a_decision_and_lower_no_token() {
     let cluster = TestCluster::start_named();
     let id = || succeeds(&cluster, "cluster bootstrap --json").json()["clusterId"].clone();
     let (first, first_token) = (id().as_str().unwrap().to_owned(), acquire(&cluster, "k"));

@@ -38,7 +38,7 @@ fn term(cluster: &TestCluster) -> u64 {
 }
 
 #[test]
-fn certificates_renew_themselves_without_a_failed_request_or_an_election() {
+fn slow_certificates_renew_themselves_without_a_failed_request_or_an_election() {
     // With the timeouts for distant nodes, a busy machine causes no election.
     let cluster = TestCluster::prepare_named(&["--certificate-lifetime", "6s", "--timing", "wan"]);
     cluster.start_and_bootstrap();
@@ -77,7 +77,7 @@ fn certificates_renew_themselves_without_a_failed_request_or_an_election() {
 }
 
 #[test]
-fn the_ca_and_the_secret_are_rotated_under_load_and_the_old_file_is_refused() {
+fn slow_the_ca_and_the_secret_are_rotated_under_load_and_the_old_file_is_refused() {
     let cluster = TestCluster::start_named();
     let (file, history) = (cluster.node_file(), History::default());
     let old_file = cluster.dir().join("old.toml");

@@ -84,7 +84,7 @@ fn every_grant_survives_a_crash_of_all_nodes_under_load() {
 }
 
 #[test]
-fn cluster_time_stops_while_no_node_runs() {
+fn slow_cluster_time_stops_while_no_node_runs() {
     let cluster = TestCluster::start();
     let taken = cluster.client(1).take("k", "u", 2500);
     cluster.kill_all();
@@ -106,7 +106,7 @@ fn cluster_time_stops_while_no_node_runs() {
 
 /// Clients of the other nodes do not notice the loss of one node.
 #[test]
-fn repeated_crashes_of_single_nodes_fail_no_operation() {
+fn slow_repeated_crashes_of_single_nodes_fail_no_operation() {
     let cluster = TestCluster::start();
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {

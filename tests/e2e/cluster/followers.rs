@@ -58,7 +58,7 @@ fn a_stale_read_eventually_sees_a_write() {
 /// An isolated node cannot tell whether its state is current. It refuses linearizable reads and
 /// grants, but still answers stale reads.
 #[test]
-fn a_node_without_a_majority_answers_only_stale_reads() {
+fn slow_a_node_without_a_majority_answers_only_stale_reads() {
     let cluster = TestCluster::start();
     let token = cluster.client(1).take("k", "u", 60_000).token();
     let client = cluster.client(3);

@@ -19,7 +19,7 @@ fn is_ready(cluster: &TestCluster, id: u64) -> bool {
 /// The node listens on another peer port, as after a changed port mapping. It can connect to the
 /// leader, but the leader cannot connect to it.
 #[test]
-fn a_node_that_the_leader_cannot_reach_is_not_ready() {
+fn slow_a_node_that_the_leader_cannot_reach_is_not_ready() {
     let cluster = TestCluster::start();
     let deaf = cluster.followers()[0];
     assert!(cluster.terminate(deaf, SOON).is_some());
@@ -50,14 +50,14 @@ fn a_node_that_the_leader_cannot_reach_is_not_ready() {
 /// The cluster considers a suspended node dead and drops its waiters 3 s later, although their
 /// connections stay open.
 #[test]
-fn a_wait_continues_after_its_node_was_suspended() {
+fn slow_a_wait_continues_after_its_node_was_suspended() {
     let cluster = TestCluster::start();
     let frozen = cluster.followers()[0];
     continues_after_suspension(&cluster, frozen, cluster.leader());
 }
 
 #[test]
-fn a_wait_continues_after_the_leader_was_suspended() {
+fn slow_a_wait_continues_after_the_leader_was_suspended() {
     let cluster = TestCluster::start();
     let other = cluster.followers()[0];
     continues_after_suspension(&cluster, cluster.leader(), other);
@@ -102,7 +102,7 @@ fn is_granted(cluster: &TestCluster, leader: u64, key: &str, waiter: thread::Joi
 /// A regression test: the log entry that advances cluster time every second was mistaken for the
 /// one that ends the next lease.
 #[test]
-fn a_lease_ends_on_time_on_an_idle_cluster() {
+fn slow_a_lease_ends_on_time_on_an_idle_cluster() {
     let cluster = TestCluster::start();
     let client = cluster.client(cluster.leader());
     let mut late = Vec::new();
@@ -128,7 +128,7 @@ fn a_lease_ends_on_time_on_an_idle_cluster() {
 /// does not contain the outcome of a wait, except for one with an idempotency key. Otherwise the
 /// outcome is unknown, and a released wait must not return to the queue.
 #[test]
-fn a_wait_continues_after_its_node_received_a_snapshot() {
+fn slow_a_wait_continues_after_its_node_received_a_snapshot() {
     let cluster =
         TestCluster::start_with(&["--log-bytes-kept", "20000", "--log-entries-kept", "5"]);
     let (leader, frozen) = (cluster.leader(), cluster.followers()[0]);

@@ -12,7 +12,7 @@ use crate::harness::until::until;
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_node_that_lost_its_disk_is_replaced_under_load() {
+fn slow_a_node_that_lost_its_disk_is_replaced_under_load() {
     let cluster = TestCluster::start();
     cluster.await_members_recorded();
     let history = History::default();
@@ -34,7 +34,7 @@ fn a_node_that_lost_its_disk_is_replaced_under_load() {
 }
 
 #[test]
-fn a_single_node_grows_to_three_and_hands_over() {
+fn slow_a_single_node_grows_to_three_and_hands_over() {
     let cluster = TestCluster::start_alone();
     cluster.client(1).take("k", "u", 600_000);
     for id in [2, 3] {
@@ -56,7 +56,7 @@ fn a_single_node_grows_to_three_and_hands_over() {
 }
 
 #[test]
-fn a_learner_takes_the_place_of_a_node_that_stays_away() {
+fn slow_a_learner_takes_the_place_of_a_node_that_stays_away() {
     let cluster = TestCluster::start_with(&["--replace-dead-after", "10s"]);
     cluster.await_members_recorded();
     let (leader, dead) = (cluster.leader(), cluster.followers()[0]);
@@ -77,7 +77,7 @@ fn a_learner_takes_the_place_of_a_node_that_stays_away() {
 
 /// The returning node has never heard of the new leader, and is needed for a majority.
 #[test]
-fn a_node_follows_a_leader_that_joined_while_it_was_away() {
+fn slow_a_node_follows_a_leader_that_joined_while_it_was_away() {
     let cluster = TestCluster::start();
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let (away, other) = (followers[0], followers[1]);

@@ -22,7 +22,7 @@ fn row(table: &str, name: &str) -> Option<String> {
 }
 
 #[test]
-fn nodes_are_added_changed_and_removed_by_name() {
+fn slow_nodes_are_added_changed_and_removed_by_name() {
     let cluster = TestCluster::start_named();
     let [a, b, c, d, e] = [1, 2, 3, 4, 5].map(|machine| cluster.name(machine));
     let ok = |words: String| succeeds(&cluster, &format!("cluster {words}")).stdout;
@@ -70,7 +70,7 @@ fn nodes_are_added_changed_and_removed_by_name() {
 }
 
 #[test]
-fn set_and_ok_to_stop_keep_the_majority() {
+fn slow_set_and_ok_to_stop_keep_the_majority() {
     let cluster = TestCluster::start_named();
     let [a, b, c, d, e] = [1, 2, 3, 4, 5].map(|machine| cluster.name(machine));
     let ok = |words: String| succeeds(&cluster, &format!("cluster {words}")).stdout;

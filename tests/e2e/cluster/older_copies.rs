@@ -131,7 +131,7 @@ fn two_nodes_do_not_return_on_older_copies_while_the_third_runs() {
 
 /// The copies are volume snapshots of suspended nodes, taken at different times.
 #[test]
-fn copies_of_different_moments_do_not_form_a_cluster() {
+fn slow_copies_of_different_moments_do_not_form_a_cluster() {
     let cluster = TestCluster::start();
     let mut copies = Vec::new();
     for id in NODES {

@@ -32,7 +32,7 @@ fn await_cut_off(cluster: &TestCluster) {
 }
 
 #[test]
-fn a_waiter_at_an_unreachable_node_is_skipped_until_the_node_is_back() {
+fn slow_a_waiter_at_an_unreachable_node_is_skipped_until_the_node_is_back() {
     let (cluster, relay) = start();
     let leader = cluster.client(cluster.leader());
     leader.take("k", "holder", 60_000);

@@ -12,7 +12,7 @@ use crate::harness::{TestCluster, until};
 const BACK_WITHIN: Duration = Duration::from_secs(45);
 
 #[test]
-fn the_preferred_leader_leads_again_soon_after_its_restart() {
+fn slow_the_preferred_leader_leads_again_soon_after_its_restart() {
     // The others lead only if no other node can.
     let cluster = TestCluster::prepare_with(&["--leader-preference", "0"]);
     let start_preferred = || cluster.node(1).start_with("--leader-preference", "90");
@@ -41,7 +41,7 @@ fn the_preferred_leader_leads_again_soon_after_its_restart() {
 }
 
 #[test]
-fn nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
+fn slow_nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
     let cluster = TestCluster::prepare_with(&["--timing", "wan"]);
     for (id, spare) in NODES.into_iter().zip(0..) {
         let inner = format!("127.0.0.1:{}", cluster.spare_port(spare));
@@ -71,7 +71,7 @@ fn nodes_with_a_round_trip_of_150_ms_keep_a_leader_and_replace_a_lost_one() {
 
 /// Nodes with different profiles work together while an operator changes it.
 #[test]
-fn a_rolling_restart_changes_the_timing_under_load() {
+fn slow_a_rolling_restart_changes_the_timing_under_load() {
     let cluster = TestCluster::start_with(&["--timing", "lan"]);
     let history = History::default();
     let ((), report) = under_load(&cluster, 8, &history, |load| {

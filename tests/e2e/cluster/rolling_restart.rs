@@ -11,7 +11,7 @@ use crate::harness::waiter::{Waiter, minute_long};
 const EXIT_WITHIN: Duration = Duration::from_secs(10);
 
 #[test]
-fn a_rolling_restart_under_load_fails_no_operation() {
+fn slow_a_rolling_restart_under_load_fails_no_operation() {
     let cluster = TestCluster::start();
     let history = History::default();
     let (exits, report) = under_load(&cluster, 8, &history, |load| {

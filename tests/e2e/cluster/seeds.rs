@@ -184,7 +184,7 @@ fn two_lost_disks_do_not_bootstrap_a_second_cluster_while_the_third_node_is_down
 }
 
 #[test]
-fn a_node_joins_after_the_log_was_purged() {
+fn slow_a_node_joins_after_the_log_was_purged() {
     let cluster = TestCluster::start_with(&["--log-bytes-kept", "4096", "--log-entries-kept", "1"]);
     let leader = cluster.leader();
     for number in 0..50 {

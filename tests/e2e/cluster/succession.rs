@@ -88,7 +88,7 @@ fn a_restore_beside_a_leader_is_refused_and_stops_no_node() {
 }
 
 #[test]
-fn silent_seeds_need_the_id_of_the_old_cluster() {
+fn slow_silent_seeds_need_the_id_of_the_old_cluster() {
     let (cluster, id) = backed_up();
     cluster.kill_all();
     start_restored(&cluster, 1, "--supersede 0badc0de");

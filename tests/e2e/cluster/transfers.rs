@@ -42,7 +42,7 @@ fn a_stopping_leader_is_not_elected_again_if_its_successor_is_dead() {
 }
 
 #[test]
-fn a_lost_member_is_replaced_although_the_leader_keeps_changing() {
+fn slow_a_lost_member_is_replaced_although_the_leader_keeps_changing() {
     // Long enough for the promotion of a learner, and shorter than the silence of a lost member.
     const TERM: Duration = Duration::from_secs(24);
     let cluster = TestCluster::start();

@@ -36,7 +36,7 @@ fn send(client: &Client, op: &str, status: u16, bodies: impl Iterator<Item = Val
 }
 
 #[test]
-fn the_largest_records_do_not_fill_the_disk() {
+fn slow_the_largest_records_do_not_fill_the_disk() {
     let locks = sized(2, 16);
     let readers = sized(1_024, 2_048);
     let cluster = TestCluster::start_alone();

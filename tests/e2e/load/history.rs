@@ -87,7 +87,7 @@ fn listings(cluster: &TestCluster, node: u64) -> [Value; 3] {
 }
 
 #[test]
-fn all_nodes_keep_the_same_history() {
+fn slow_all_nodes_keep_the_same_history() {
     let log_bytes = sized(20_000, 16 << 20).to_string();
     let cluster =
         TestCluster::start_with(&["--log-bytes-kept", &log_bytes, "--log-entries-kept", "1"]);

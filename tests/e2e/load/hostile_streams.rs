@@ -105,7 +105,7 @@ fn old_cursor(cluster: &TestCluster, node: u64) -> String {
 }
 
 #[test]
-fn other_tenants_are_served_and_the_leader_stays() {
+fn slow_other_tenants_are_served_and_the_leader_stays() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
     let cluster = &TestCluster::start();

@@ -185,7 +185,7 @@ fn limit_changes(clients: &[Client]) -> Statuses {
 }
 
 #[test]
-fn another_tenant_is_served_and_the_leader_stays() {
+fn slow_another_tenant_is_served_and_the_leader_stays() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
     let cluster = &TestCluster::start_with_redis(&[]);

@@ -72,7 +72,7 @@ pub(crate) fn leaves_others_alone(
 }
 
 #[test]
-fn a_session_with_many_locks_ends() {
+fn slow_a_session_with_many_locks_ends() {
     let cluster = TestCluster::start();
     let client = &cluster.client(cluster.leader());
     let id = &client
@@ -110,7 +110,7 @@ fn a_session_with_many_locks_ends() {
 }
 
 #[test]
-fn a_lock_with_many_waiters_is_released_by_force() {
+fn slow_a_lock_with_many_waiters_is_released_by_force() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
     let cluster = TestCluster::start();

@@ -46,7 +46,7 @@ struct Counters {
 }
 
 #[test]
-fn full_load_costs_bounded_memory_and_disk() {
+fn slow_full_load_costs_bounded_memory_and_disk() {
     let default = std::env::var_os("EVERMIND_FULL_SIZE").map_or(SECONDS_DEFAULT, |_| SECONDS_FULL);
     let seconds = std::env::var("EVERMIND_SOAK_SECONDS")
         .map_or(default, |text| text.parse().expect("a number of seconds"));

@@ -258,7 +258,7 @@ fn number_of(variable: &str) -> Option<u64> {
 }
 
 #[test]
-fn no_lock_stays_with_a_disconnected_client() {
+fn slow_no_lock_stays_with_a_disconnected_client() {
     let rounds = number_of("EVERMIND_GONE_ROUNDS").unwrap_or(ROUNDS_DEFAULT);
     let seed = number_of("EVERMIND_GONE_SEED").unwrap_or_else(|| {
         let mut bytes = [0; 4];

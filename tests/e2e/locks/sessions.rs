@@ -11,7 +11,7 @@ use crate::harness::{TestCluster, until};
 const SOON: Duration = Duration::from_secs(10);
 
 #[test]
-fn a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
+fn slow_a_session_keeps_its_locks_through_the_restart_of_every_node_until_it_ends() {
     let cluster = TestCluster::start();
     let open = json!({ "ttl": 60_000, "owner": "ann" });
     let opened = cluster.client(1).post("/v1/sessions", &open);

@@ -12,7 +12,7 @@ use crate::harness::TestCluster;
 const TASKS: u64 = 200;
 
 #[test]
-fn hundreds_of_waiting_tasks_block_no_renewal_and_no_release() {
+fn slow_hundreds_of_waiting_tasks_block_no_renewal_and_no_release() {
     let cluster = TestCluster::start();
     let client = Client::new(cluster.urls().split(','), &cluster.api_key)
         .unwrap()

@@ -30,7 +30,7 @@ fn seen(cluster: &TestCluster, id: u64, key: &str) -> (u64, u64) {
 }
 
 #[test]
-fn shared_holders_survive_node_failures() {
+fn slow_shared_holders_survive_node_failures() {
     let cluster = TestCluster::start();
     let (shared, two_of_five) = (
         json!({ "mode": "shared" }),

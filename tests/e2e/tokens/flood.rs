@@ -64,7 +64,7 @@ fn work(cluster: &TestCluster, end: Instant, token: impl Fn() -> String) -> Vec<
 }
 
 #[test]
-fn forged_tokens_stall_no_client_and_cause_few_requests_to_the_issuer() {
+fn slow_forged_tokens_stall_no_client_and_cause_few_requests_to_the_issuer() {
     let cluster = &TestCluster::start();
     let team = &Team::new(cluster, Issuer::start());
     let costly = Key::new("costly", "ES384");

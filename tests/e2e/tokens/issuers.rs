@@ -14,7 +14,7 @@ use crate::harness::process::evermind;
 use crate::harness::{TestCluster, until};
 
 #[test]
-fn keys_come_only_from_the_issuer_and_survive_its_outage() {
+fn slow_keys_come_only_from_the_issuer_and_survive_its_outage() {
     let cluster = TestCluster::prepare();
     for node in NODES {
         let mut command = evermind();

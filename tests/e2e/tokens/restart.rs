@@ -10,7 +10,7 @@ use crate::harness::cluster::NODES;
 use crate::harness::jwt::Key;
 
 #[test]
-fn rules_survive_a_restart_and_a_restore() {
+fn slow_rules_survive_a_restart_and_a_restore() {
     let cluster = &TestCluster::start();
     let team = Team::trusted(cluster);
     let key = Key::new("inline", "EdDSA");

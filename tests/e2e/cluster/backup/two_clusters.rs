@@ -11,7 +11,7 @@ fn request(key: &str) -> AcquireRequest {
 }
 
 #[test]
-fn a_client_moves_on_to_the_restored_cluster_and_never_back() {
+fn slow_a_client_moves_on_to_the_restored_cluster_and_never_back() {
     let old = TestCluster::start();
     let data_dir = old.dir().join("restored");
     let new = node(&old, 4, &data_dir, 0);

@@ -10,7 +10,7 @@ use crate::harness::http::Connection;
 use crate::load::masses::sized;
 
 #[tokio::test]
-async fn a_try_through_any_node_gets_the_lock_after_a_scoped_call() {
+async fn slow_a_try_through_any_node_gets_the_lock_after_a_scoped_call() {
     let cluster = TestCluster::start();
     let application = Application::at_the_leader(&cluster).await;
     let term = || cluster.status(cluster.leader()).unwrap()["term"].clone();

@@ -15,17 +15,17 @@ use crate::load::masses::sized;
 const KEY: &str = "line";
 
 #[test]
-fn they_keep_their_positions_at_a_killed_leader() {
+fn slow_they_keep_their_positions_at_a_killed_leader() {
     keep_their_positions(Signal::SIGKILL);
 }
 
 #[test]
-fn they_keep_their_positions_at_a_frozen_leader() {
+fn slow_they_keep_their_positions_at_a_frozen_leader() {
     keep_their_positions(Signal::SIGSTOP);
 }
 
 #[test]
-fn they_keep_their_positions_at_a_leader_that_shuts_down() {
+fn slow_they_keep_their_positions_at_a_leader_that_shuts_down() {
     keep_their_positions(Signal::SIGTERM);
 }
 
