@@ -1,9 +1,9 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = new URL('../../../../', import.meta.url);
 
-/** The server's binary: EVERMIND_BIN, or the one that cargo built here. */
+/** The server's binary: EVERMIND_BIN, or the one that cargo built here last. */
 export function binary(): string {
   const named = process.env['EVERMIND_BIN'];
   const target = process.env['CARGO_TARGET_DIR'];
@@ -12,7 +12,8 @@ export function binary(): string {
     : [target === undefined ? new URL('target/', ROOT) : new URL(`file://${target}/`)].flatMap((directory) =>
         ['release', 'debug'].map((profile) => fileURLToPath(new URL(`${profile}/evermind`, directory))),
       );
-  const found = places.find((place) => existsSync(place));
+  const built = places.filter((place) => existsSync(place));
+  const [found] = built.sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs);
   if (found === undefined) {
     throw new Error(
       `no server binary at ${places.join(' or ')}; build one with \`cargo build\`, or set EVERMIND_BIN`,
