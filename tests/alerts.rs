@@ -1,6 +1,6 @@
 //! The alerts in `deploy/observe`, in a real Prometheus that scrapes a real cluster.
 //!
-//! Run by `cargo xtask test --only prometheus`.
+//! Run by `cargo xtask check prometheus`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -1,7 +1,7 @@
 //! Acquires a lock, uses it, and releases it.
 //!
 //! Start a cluster with `evermind dev`, set the variables that it prints, and run
-//! `cargo run -p evermind-client --example acquire`.
+//! `cargo run --example acquire`.
 
 use std::time::Duration;
 

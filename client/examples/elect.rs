@@ -1,7 +1,7 @@
 //! Becomes the leader for 10 s. Run it twice: the second process takes over from the first.
 //!
 //! Start a cluster with `evermind dev`, set the variables that it prints, and run
-//! `cargo run -p evermind-client --example elect`.
+//! `cargo run --example elect`.
 
 use std::time::Duration;
 

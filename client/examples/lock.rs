@@ -1,7 +1,7 @@
 //! Holds a lock for longer than its lease. The guard extends the lease while the job runs.
 //!
 //! Start a cluster with `evermind dev`, set the variables that it prints, and run
-//! `cargo run -p evermind-client --example lock`.
+//! `cargo run --example lock`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Keeps many locks alive with one session, and stops work on a shard whose lock is lost.
 //!
 //! Start a cluster with `evermind dev`, set the variables that it prints, and run
-//! `cargo run -p evermind-client --example session`.
+//! `cargo run --example session`.
 
 use std::time::Duration;
 

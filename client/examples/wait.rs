@@ -2,7 +2,7 @@
 //! it.
 //!
 //! Start a cluster with `evermind dev`, set the variables that it prints, and run
-//! `cargo run -p evermind-client --example wait`.
+//! `cargo run --example wait`.
 
 use std::time::Duration;
 

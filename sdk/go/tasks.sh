@@ -57,8 +57,6 @@ case "${1:-}" in
     fi
     # With -race, the tests reuse the packages that vet has compiled.
     for module in "${modules[@]}"; do go -C "$module" vet -race ./...; done
-    # tests/docs runs these programs, and builds them without -race.
-    go -C examples/guides vet ./...
     ;;
   test)
     echo "not run: ${nightly_modules[*]} integrations/evermindk8s (slow to compile); run sdk/go/tasks.sh nightly"

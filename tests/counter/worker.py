@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def build_example(name):
     """Builds an example of the Rust client, and returns its path."""
-    cargo = f"cargo build --quiet --locked --workspace --example {name} --message-format json-render-diagnostics"
+    cargo = f"cargo build --quiet --locked --example {name} --message-format json-render-diagnostics"
     messages = map(json.loads, output(*cargo.split(), cwd=ROOT).splitlines())
     return next(one["executable"] for one in messages if one.get("target", {}).get("name") == name)
 

@@ -27,18 +27,15 @@ pub(crate) struct Outcome {
 impl Runner {
     /// Builds the runner, the server and the driver of the Rust client.
     pub(crate) fn build(workspace: &Workspace) -> Result<Self> {
-        let mut cargo = workspace.cargo(&["build", "--locked", "--workspace"]);
-        cargo.args(["--bin", "evermind", "--bin", "evermind-conformance"]);
-        cargo.args(["--example", "conformance"]);
-        process::run(cargo)?;
-        let binaries = workspace.target_dir()?.join("debug");
+        let binaries = workspace.build_binaries()?;
         Ok(Self { binaries })
     }
 
-    /// Runs the named cases, or all if `cases` is empty. A failed case is not an error.
-    pub(crate) fn run(&self, driver: &[OsString], cases: &[&str]) -> Result<Vec<Outcome>> {
+    /// Runs the cases that these arguments of the runner select, by default all. A failed case is
+    /// not an error.
+    pub(crate) fn run(&self, driver: &[OsString], selection: &[&str]) -> Result<Vec<Outcome>> {
         let mut runner = Command::new(self.binaries.join("evermind-conformance"));
-        runner.arg("--json").args(cases).arg("--").args(driver);
+        runner.arg("--json").args(selection).arg("--").args(driver);
         let output = runner.output().context("starting evermind-conformance")?;
         let outcomes: Vec<Value> = serde_json::from_slice(&output.stdout).with_context(|| {
             let stderr = String::from_utf8_lossy(&output.stderr);

@@ -61,8 +61,7 @@ pub(crate) fn run(workspace: &Workspace, faults: &Faults) -> Result<bool> {
 
 /// Builds the driver of every client library, and returns the file with their commands.
 fn write_drivers(workspace: &Workspace) -> Result<PathBuf> {
-    let selection = ["--workspace", "--example", "conformance"];
-    process::run(workspace.cargo(&[&["build", "--locked"], &selection[..]].concat()))?;
+    workspace.build_binaries()?;
     let (drivers, missing) = drivers(workspace)?;
     ensure!(missing.is_empty(), "{}", missing.join("\n"));
     let mut commands = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The project's tasks: `cargo xtask test`, `cargo xtask sim`, `cargo xtask dist`.
+//! The project's tasks: `cargo xtask check`, `cargo xtask sim`, `cargo xtask dist`.
 
 mod bench;
 mod claims;
@@ -23,7 +23,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::stages::{Extent, Part, upgrade};
+use crate::stages::{Extent, upgrade};
 use crate::workspace::Workspace;
 
 /// Evermind's development tasks.
@@ -36,18 +36,14 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the unit and API tests, a few simulated clusters and the main end-to-end tests.
-    Test {
-        /// Run every stage, including the slow lints and tests, and fail if one is skipped. CI does
-        /// this.
+    /// Run the lints, and the tests that need more than `cargo test` does.
+    Check {
+        /// The stages to run.
+        #[arg(value_name = "STAGE", value_parser = stages::names(), default_values = stages::DEFAULT)]
+        stages: Vec<String>,
+        /// Fail if a tool is missing, instead of skipping its checks.
         #[arg(long)]
-        all: bool,
-        /// Run only the stages of this part of CI.
-        #[arg(long, conflicts_with = "only")]
-        part: Option<Part>,
-        /// Run only this stage; repeatable.
-        #[arg(long, value_name = "NAME")]
-        only: Vec<String>,
+        strict: bool,
     },
     /// Check the project's rules: dependencies, import cycles, module files and terminology.
     Tidy,
@@ -107,9 +103,13 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Result<bool> {
     let workspace = Workspace::find()?;
     match &cli.command {
-        Command::Test { all, part, only } => {
-            let extent = if *all { Extent::All } else { Extent::Quick };
-            stages::run(&workspace, extent, *part, only)
+        Command::Check { stages, strict } => {
+            let extent = if *strict {
+                Extent::All
+            } else {
+                Extent::Installed
+            };
+            Ok(stages::run(&workspace, extent, stages))
         }
         Command::Tidy => {
             println!("{}", tidy::check(&workspace)?);

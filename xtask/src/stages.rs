@@ -1,4 +1,4 @@
-//! The stages of `cargo xtask test`. To add one, add it to [`STAGES`].
+//! The stages of `cargo xtask check`. To add one, add it to [`STAGES`] and to `.ci/run`.
 
 pub(crate) mod clients;
 mod lint;
@@ -8,7 +8,6 @@ mod report;
 mod sdk;
 mod site;
 mod stage;
-mod suites;
 mod supply;
 mod testing;
 mod text;
@@ -16,15 +15,15 @@ pub(crate) mod upgrade;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use self::need::{
-    CARGO_DENY, CHROMIUM, CLIPPY, DOCKER_COMPOSE, GIT, LYCHEE, MDBOOK, NODE, NPM, POSTGRESQL,
+    CARGO_DENY, CHROMIUM, CLIPPY, CURL, DOCKER_COMPOSE, GIT, LYCHEE, MDBOOK, NODE, NPM, POSTGRESQL,
     PROMETHEUS, PROMTOOL, RCLONE, RUSTFMT, SHELLCHECK, SYSTEMD, TAR, TYPOS,
 };
 use self::ports::{GO, JAVA, PYTHON};
 use self::report::{Report, Verdict};
-pub(crate) use self::stage::{Extent, Part};
+pub(crate) use self::stage::Extent;
 use self::stage::{Found, Stage};
 use crate::workspace::Workspace;
 use crate::{dist, process, tidy};
@@ -32,51 +31,57 @@ use crate::{dist, process, tidy};
 /// The fastest come first, so that small mistakes show early.
 #[rustfmt::skip]
 const STAGES: &[Stage] = &[
-    Stage::new("fmt", Part::Quick, &[RUSTFMT], lint::fmt),
-    Stage::new("tidy", Part::Quick, &[GIT], architecture),
-    Stage::new("references", Part::Quick, &[GIT], text::references),
-    Stage::new("spelling", Part::Lint, &[TYPOS], text::spelling),
-    Stage::new("site", Part::Lint, &[GIT, MDBOOK, LYCHEE], site::check),
-    Stage::new("shell", Part::Lint, &[GIT, SHELLCHECK], lint::shell),
-    Stage::new("compose", Part::Lint, &[DOCKER_COMPOSE], lint::compose),
-    Stage::new("systemd", Part::Lint, &[SYSTEMD], lint::systemd),
-    Stage::new("alerts", Part::Lint, &[PROMTOOL], lint::alerts),
-    Stage::new("deny", Part::Lint, &[CARGO_DENY], supply::deny),
-    Stage::new("advisories", Part::Lint, &[CARGO_DENY], supply::advisories),
-    Stage::new("clippy", Part::Lint, &[CLIPPY], lint::clippy),
-    Stage::new("docs", Part::Lint, &[], lint::docs),
-    Stage::new("build", Part::Quick, &[], suites::build),
-    Stage::new("unit", Part::Quick, &[], suites::unit),
-    Stage::new("smoke", Part::Quick, &[], suites::smoke),
-    Stage::new("e2e", Part::Test, &[], suites::e2e),
-    Stage::new("doctests", Part::Test, &[], testing::doc),
-    Stage::new("prometheus", Part::Test, &[PROMETHEUS], testing::prometheus),
-    Stage::new("s3", Part::Test, &[RCLONE], testing::s3),
-    Stage::new("sdk", Part::Clients, &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::all),
-    Stage::new("python", Part::Clients, PYTHON.needs, |w, _| clients::port(w, &PYTHON)),
-    Stage::new("go", Part::Clients, GO.needs, |w, _| clients::port(w, &GO)),
-    Stage::new("java", Part::Clients, JAVA.needs, |w, _| clients::port(w, &JAVA)),
-    Stage::new("conformance", Part::Clients, &[], clients::conformance),
-    Stage::new("counter", Part::Clients, &[need::PYTHON, POSTGRESQL], clients::counter),
-    Stage::new("redis", Part::Clients, &[need::PYTHON, NODE, NPM], clients::redis),
-    Stage::new("guides", Part::Clients, clients::GUIDES, clients::guides),
-    Stage::new("upgrade", Part::Upgrade, &[GIT, TAR], upgrade::stage),
-    Stage::new("loom", Part::Sim, &[], testing::interleavings),
-    Stage::new("advice", Part::Sim, &[], testing::advice),
-    Stage::new("apart", Part::Nightly, &[], lint::apart),
-    Stage::new("scenarios", Part::Nightly, &[GIT, TAR], upgrade::scenarios),
-    Stage::new("dist", Part::Nightly, &[TAR], packages),
+    Stage::new("fmt", &[RUSTFMT], lint::fmt),
+    Stage::new("tidy", &[GIT], architecture),
+    Stage::new("references", &[GIT], text::references),
+    Stage::new("spelling", &[TYPOS], text::spelling),
+    Stage::new("site", &[GIT, MDBOOK, LYCHEE], site::check),
+    Stage::new("shell", &[GIT, SHELLCHECK], lint::shell),
+    Stage::new("compose", &[DOCKER_COMPOSE], lint::compose),
+    Stage::new("systemd", &[SYSTEMD], lint::systemd),
+    Stage::new("alerts", &[PROMTOOL], lint::alerts),
+    Stage::new("deny", &[CARGO_DENY], supply::deny),
+    Stage::new("advisories", &[CARGO_DENY], supply::advisories),
+    Stage::new("clippy", &[CLIPPY], lint::clippy),
+    Stage::new("docs", &[], lint::docs),
+    Stage::new("prometheus", &[PROMETHEUS], testing::prometheus),
+    Stage::new("s3", &[RCLONE], testing::s3),
+    Stage::new("typescript-lint", &[NODE, NPM], sdk::lint),
+    Stage::new("python-lint", PYTHON.needs, |w, _| clients::lint(w, &PYTHON)),
+    Stage::new("go-lint", GO.needs, |w, _| clients::lint(w, &GO)),
+    Stage::new("java-lint", JAVA.needs, |w, _| clients::lint(w, &JAVA)),
+    Stage::new("typescript", &[NODE, NPM, CHROMIUM, POSTGRESQL], sdk::quick_tests),
+    Stage::new("typescript-slow", &[NODE, NPM, CHROMIUM], sdk::slow_tests),
+    Stage::new("python", PYTHON.needs, |w, _| clients::test(w, &PYTHON)),
+    Stage::new("go", GO.needs, |w, _| clients::test(w, &GO)),
+    Stage::new("java", JAVA.needs, |w, _| clients::test(w, &JAVA)),
+    Stage::new("conformance-sample", &[], clients::conformance_sample),
+    Stage::new("conformance", &[], clients::conformance),
+    Stage::new("counter", &[need::PYTHON, POSTGRESQL], clients::counter),
+    Stage::new("redis", &[need::PYTHON, NODE, NPM], clients::redis),
+    Stage::new("readme", &[GIT, CURL, need::PYTHON], clients::readme),
+    Stage::new("guides", clients::GUIDES, clients::guides),
+    Stage::new("upgrade", &[GIT, TAR], upgrade::stage),
+    Stage::new("loom", &[], testing::interleavings),
+    Stage::new("advice", &[], testing::advice),
+    Stage::new("apart", &[], lint::apart),
+    Stage::new("scenarios", &[GIT, TAR], upgrade::scenarios),
+    Stage::new("dist", &[TAR], packages),
 ];
 
-/// Runs the stages that `only` names, or else that `part` or `extent` selects. Continues
-/// after a failure, so that one run shows all problems. Returns `true` if everything passed.
-pub(crate) fn run(
-    workspace: &Workspace,
-    extent: Extent,
-    part: Option<Part>,
-    only: &[String],
-) -> Result<bool> {
-    let stages = chosen(extent, part, only)?;
+/// The stages that need only git, and take seconds.
+pub(crate) const DEFAULT: [&str; 3] = ["fmt", "tidy", "references"];
+
+/// The names of all stages.
+pub(crate) fn names() -> Vec<&'static str> {
+    STAGES.iter().map(|stage| stage.name).collect()
+}
+
+/// Runs the named stages. Continues after a failure, so that one run shows all problems. Returns
+/// `true` if everything passed.
+pub(crate) fn run(workspace: &Workspace, extent: Extent, names: &[String]) -> bool {
+    let is_named = |stage: &&Stage| names.iter().any(|name| name == stage.name);
+    let stages: Vec<_> = STAGES.iter().filter(is_named).collect();
     let mut report = Report::default();
     for (number, stage) in (1..).zip(&stages) {
         if let Some(need) = stage.missing(workspace) {
@@ -107,43 +112,7 @@ pub(crate) fn run(
         report.add(stage.name, verdict, took, &note);
     }
     println!("{}", report.text());
-    if extent == Extent::Quick && part.is_none() && only.is_empty() {
-        let left = STAGES
-            .iter()
-            .filter(|stage| !matches!(stage.part, Part::Quick | Part::Nightly));
-        let left: Vec<_> = left.map(|stage| stage.name).collect();
-        println!(
-            "left to .ci/run: {}; run one with --only NAME\n\
-             .ci/run also runs 100 simulated clusters and real faults; `upgrade` runs only on request",
-            left.join(", ")
-        );
-    }
-    Ok(report.is_good(extent == Extent::All))
-}
-
-fn chosen(extent: Extent, part: Option<Part>, only: &[String]) -> Result<Vec<&'static Stage>> {
-    if only.is_empty() {
-        let is_chosen = |stage: &&Stage| match (part, extent) {
-            (Some(part), _) => stage.part == part,
-            (None, Extent::Quick) => stage.part == Part::Quick,
-            (None, Extent::All) => stage.part != Part::Nightly,
-        };
-        return Ok(STAGES.iter().filter(is_chosen).collect());
-    }
-    if let Some(unknown) = only
-        .iter()
-        .find(|name| !STAGES.iter().any(|s| s.name == **name))
-    {
-        let known: Vec<_> = STAGES.iter().map(|stage| stage.name).collect();
-        bail!(
-            "unknown stage {unknown}\nhint: the stages are {}",
-            known.join(", ")
-        );
-    }
-    Ok(STAGES
-        .iter()
-        .filter(|stage| only.iter().any(|name| name == stage.name))
-        .collect())
+    report.is_good(extent == Extent::All)
 }
 
 fn to_found(result: Result<()>) -> Result<Found> {
@@ -164,34 +133,15 @@ fn packages(workspace: &Workspace, _: Extent) -> Result<Found> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
-    fn names(extent: Extent, only: &[&str]) -> Vec<&'static str> {
-        let only: Vec<String> = only.iter().map(ToString::to_string).collect();
-        chosen(extent, None, &only)
-            .expect("known names")
-            .iter()
-            .map(|stage| stage.name)
-            .collect()
-    }
-
     #[test]
-    fn each_extent_holds_the_one_before() {
-        let quick = names(Extent::Quick, &[]);
-        let all = names(Extent::All, &[]);
-        assert!(quick.iter().all(|name| all.contains(name)));
-        assert!(!all.contains(&"dist"));
-        assert!(!all.contains(&"scenarios"));
-        assert_eq!(all.len() + 3, STAGES.len(), "only three wait for the night");
-        assert_eq!(
-            quick,
-            ["fmt", "tidy", "references", "build", "unit", "smoke"]
-        );
-    }
-
-    #[test]
-    fn only_picks_from_every_extent_and_refuses_a_name_it_does_not_know() {
-        assert_eq!(names(Extent::Quick, &["dist", "fmt"]), ["fmt", "dist"]);
-        assert!(chosen(Extent::All, None, &["fnt".to_owned()]).is_err());
+    fn ci_runs_every_stage() {
+        let lines = include_str!("../../.ci/run").lines();
+        let calls = lines.filter_map(|line| line.trim().strip_prefix("check "));
+        let run: BTreeSet<_> = calls.flat_map(str::split_whitespace).collect();
+        assert_eq!(run, BTreeSet::from_iter(names()));
     }
 }

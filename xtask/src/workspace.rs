@@ -87,13 +87,9 @@ impl Workspace {
         command
     }
 
-    /// Builds the binaries of the workspace without optimisation, and returns their directory.
-    ///
-    /// The tests are part of the selection, because their dependencies switch on features of tokio.
-    /// Without them, cargo would build tokio and everything above it once more.
+    /// Builds the binaries and the examples in the profile of the tests, and returns their directory.
     pub(crate) fn build_binaries(&self) -> Result<PathBuf> {
-        let selection = ["--workspace", "--lib", "--bins", "--tests"];
-        process::run(self.cargo(&[&["build", "--locked"], &selection[..]].concat()))?;
+        process::run(self.cargo(&["build", "--locked", "--bins", "--examples"]))?;
         Ok(self.target_dir()?.join("debug"))
     }
 

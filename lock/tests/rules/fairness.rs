@@ -339,7 +339,7 @@ impl World {
     }
 }
 
-/// One seed: `EVERMIND_SEED=17 cargo test -p evermind-lock --test rules fairness`
+/// One seed: `EVERMIND_SEED=17 cargo test --test rules fairness`
 #[test]
 fn nobody_waits_longer_than_its_turn() {
     let seeds = match std::env::var("EVERMIND_SEED") {

@@ -118,7 +118,7 @@ impl Samples {
             );
             assert!(
                 update,
-                "{kind} is new: UPDATE_GOLDEN=1 cargo test -p evermind-lock --test rules scripts"
+                "{kind} is new: UPDATE_GOLDEN=1 cargo test --test rules scripts"
             );
             writeln!(recorded, "{line}").unwrap();
             std::fs::write(FILE, &recorded).unwrap();

@@ -78,8 +78,8 @@ fn scripts_have_their_recorded_output() {
     }
     assert!(
         failures.is_empty(),
-        "{failures}\nreproduce: cargo test -p evermind-lock --test rules scripts\n\
-         accept the new output: UPDATE_GOLDEN=1 cargo test -p evermind-lock --test rules scripts"
+        "{failures}\nreproduce: cargo test --test rules scripts\n\
+         accept the new output: UPDATE_GOLDEN=1 cargo test --test rules scripts"
     );
     samples.check(update);
 }

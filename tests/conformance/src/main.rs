@@ -12,6 +12,7 @@ mod scope;
 mod stall;
 mod step;
 
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Instant;
@@ -32,6 +33,9 @@ use crate::run::Suite;
 struct Arguments {
     /// Run only these cases: a name, or else a part of names.
     cases: Vec<String>,
+    /// Run only every Nth of the selected cases, in the order of their names.
+    #[arg(long, value_name = "N", default_value = "1")]
+    every: NonZeroUsize,
     /// Print the outcomes as one JSON array.
     #[arg(long)]
     json: bool,
@@ -63,7 +67,8 @@ struct Outcome {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let mut cases = case::select(case::load()?, &arguments.cases)?;
+    let selected = case::select(case::load()?, &arguments.cases)?.into_iter();
+    let mut cases: Vec<_> = selected.step_by(arguments.every.get()).collect();
     // Cases are taken from the end, so the longest start first.
     cases.sort_by_key(|case| case.seconds);
     ensure!(

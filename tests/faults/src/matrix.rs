@@ -39,17 +39,17 @@ pub(crate) const ELSEWHERE: &[Elsewhere] = &[
     Elsewhere {
         number: 35,
         fault: "grow 3 -> 5 -> 3 under load",
-        command: "cargo test --release --test scenarios members::grow",
+        command: "cargo test --release -p evermind --test scenarios members::grow",
     },
     Elsewhere {
         number: 41,
         fault: "upgrade N-1 <-> N",
-        command: "cargo xtask test --only upgrade",
+        command: "cargo xtask check upgrade",
     },
     Elsewhere {
         number: 42,
         fault: "forged peers",
-        command: "cargo nextest run -p evermind tls::",
+        command: "cargo nextest run --test e2e tls::",
     },
 ];
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::Line;
 
-/// A run of this many seeds must have all required coverage. `.ci/run` has this many.
+/// A run of this many seeds must have all required coverage. `.ci/run sim` has this many.
 const SEEDS_THAT_REACH_ALL: u64 = 100;
 
 /// Sums over all seeds.

@@ -5,6 +5,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 
+use super::{sdk, to_found};
 use crate::conformance::{Outcome, Runner, rust_driver, typescript_driver};
 use crate::process;
 use crate::stages::need::{CURL, GO, JDK, JQ, MAVEN, NODE, NPM, Need, POSTGRESQL, PYTHON};
@@ -22,9 +23,15 @@ const FAILURE_LINES: usize = 40;
 /// The tools that the code blocks of the guides call.
 pub(super) const GUIDES: &[Need] = &[CURL, JQ, POSTGRESQL, NODE, NPM, PYTHON, GO, JDK, MAVEN];
 
-/// Runs the linters and the tests of one port.
-pub(super) fn port(workspace: &Workspace, port: &Port) -> Result<Found> {
-    script(workspace, &format!("{} lint", port.script()))?;
+/// Runs the linters of one port.
+pub(super) fn lint(workspace: &Workspace, port: &Port) -> Result<Found> {
+    to_found(process::run(
+        workspace.program("bash", &[&port.script(), "lint"]),
+    ))
+}
+
+/// Runs the tests of one port.
+pub(super) fn test(workspace: &Workspace, port: &Port) -> Result<Found> {
     script(workspace, &format!("{} test", port.script())).map(Found::Passed)
 }
 
@@ -46,6 +53,12 @@ pub(super) fn counter(workspace: &Workspace, extent: Extent) -> Result<Found> {
 /// Runs the Redis lock libraries for Python and Node.js. `.ci/run redis` runs the others.
 pub(super) fn redis(workspace: &Workspace, _: Extent) -> Result<Found> {
     script(workspace, "tests/redis/libraries.py --quick").map(Found::Passed)
+}
+
+/// Checks the markers and the included files of every page, and runs the code blocks of the README.
+pub(super) fn readme(workspace: &Workspace, _: Extent) -> Result<Found> {
+    script(workspace, "tests/docs/main.py --static")?;
+    script(workspace, "tests/docs/main.py README.md").map(Found::Passed)
 }
 
 /// Runs the code blocks of the README, the tutorial and the guides.
@@ -78,12 +91,7 @@ pub(crate) fn drivers(workspace: &Workspace) -> Result<(Vec<Driver>, Vec<String>
     let mut drivers = vec![("rust", rust_driver(&workspace.target_dir()?))];
     let mut skipped = Vec::new();
     if workspace.has("node") && workspace.has("npm") {
-        let directory = workspace.root().join("sdk/typescript");
-        if !directory.join("node_modules").exists() {
-            let mut install = workspace.program("npm", &["ci", "--prefer-offline"]);
-            install.current_dir(directory);
-            process::run(install)?;
-        }
+        sdk::install_if_missing(workspace)?;
         drivers.push(("typescript", typescript_driver(workspace.root())?));
     } else {
         skipped.push("typescript: node or npm is not installed".to_owned());
@@ -98,16 +106,25 @@ pub(crate) fn drivers(workspace: &Workspace) -> Result<(Vec<Driver>, Vec<String>
     Ok((drivers, skipped))
 }
 
-/// Runs the conformance suite with the Rust client, and with each client whose toolchain is
-/// installed.
+/// Runs the whole conformance suite.
 pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found> {
+    run_cases(workspace, extent, &[])
+}
+
+/// Runs a quarter of the conformance suite.
+pub(super) fn conformance_sample(workspace: &Workspace, extent: Extent) -> Result<Found> {
+    run_cases(workspace, extent, &["--every=4"])
+}
+
+/// Runs the selected cases with the Rust client, and with each client whose toolchain is installed.
+fn run_cases(workspace: &Workspace, extent: Extent, selection: &[&str]) -> Result<Found> {
     let runner = Runner::build(workspace)?;
     let (drivers, mut skipped) = drivers(workspace)?;
     let mut results: Vec<Result<Vec<Outcome>>> = Vec::new();
     for drivers in drivers.chunks(CONCURRENT_SUITES) {
         thread::scope(|scope| {
             let runs: Vec<_> = (drivers.iter())
-                .map(|(_, driver)| scope.spawn(|| runner.run(driver, &[])))
+                .map(|(_, driver)| scope.spawn(|| runner.run(driver, selection)))
                 .collect();
             results.extend(runs.into_iter().map(|run| run.join().expect("no panic")));
         });
@@ -131,7 +148,7 @@ pub(super) fn conformance(workspace: &Workspace, extent: Extent) -> Result<Found
         eprintln!("skipped: {line}");
     }
     if !skipped.is_empty() {
-        ensure!(extent < Extent::All, "nothing may be skipped with --all");
+        ensure!(extent < Extent::All, "nothing may be skipped with --strict");
         notes.push(format!("{} skipped, such as {}", skipped.len(), skipped[0]));
     }
     Ok(Found::Passed(notes.join("; ")))

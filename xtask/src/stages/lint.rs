@@ -19,6 +19,7 @@ pub(super) fn clippy(workspace: &Workspace, _: Extent) -> Result<Found> {
     let named = [
         "--test=alerts",
         "--test=advice",
+        "--test=e2e",
         "--test=s3",
         "--test=scenarios",
     ];

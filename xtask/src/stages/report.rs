@@ -1,4 +1,4 @@
-//! The summary of `cargo xtask test`: a table, a line of totals, and the failures.
+//! The summary of `cargo xtask check`: a table, a line of totals, and the failures.
 
 use std::fmt::Write as _;
 use std::time::Duration;

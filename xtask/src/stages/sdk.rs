@@ -14,8 +14,8 @@ use crate::workspace::Workspace;
 /// The npm workspace.
 const DIRECTORY: &str = "sdk/typescript";
 
-/// The scripts in its package.json to run before the tests. The tests use the types of the built
-/// packages, so the build comes first.
+/// The scripts in its package.json that check the code. The tests use the types of the built
+/// packages, so the build comes before the type check.
 const SCRIPTS: &[&str] = &[
     "check:format",
     "check:generated",
@@ -28,21 +28,66 @@ const SCRIPTS: &[&str] = &[
     "check:attw",
 ];
 
-/// Runs every check, with the server that the other tests built.
-pub(super) fn all(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let npm = |args: &[&str]| {
-        let mut command = workspace.program("npm", args);
-        command.current_dir(workspace.root().join(DIRECTORY));
-        command
-    };
-    let binaries = workspace.build_binaries()?;
-    process::run(npm(&["ci", "--prefer-offline"]))?;
-    for script in SCRIPTS {
-        process::run(npm(&["run", "--silent", script]))?;
+/// The test files that take 20 s or more. They wait for real time limits, drive a browser through
+/// many screens, or install the packages.
+const SLOW_TESTS: &[&str] = &[
+    "tests/console/licences.test.ts",
+    "tests/console/load.test.ts",
+    "tests/console/lock.test.ts",
+    "tests/console/log-in.test.ts",
+    "tests/console/views.test.ts",
+    "tests/failover.test.ts",
+    "tests/long-wait.test.ts",
+    "tests/packed.test.ts",
+    "tests/proxies.test.ts",
+];
+
+fn npm(workspace: &Workspace, args: &[&str]) -> Command {
+    let mut command = workspace.program("npm", args);
+    command.current_dir(workspace.root().join(DIRECTORY));
+    command
+}
+
+/// Installs the workspace's dependencies, unless they were installed after the lock file changed.
+pub(super) fn install_if_missing(workspace: &Workspace) -> Result<()> {
+    let directory = workspace.root().join(DIRECTORY);
+    let modified = |file| fs::metadata(directory.join(file))?.modified();
+    let locked = modified("package-lock.json").context("reading package-lock.json")?;
+    if modified("node_modules/.package-lock.json").is_ok_and(|installed| installed >= locked) {
+        return Ok(());
     }
+    process::run(npm(workspace, &["ci", "--prefer-offline", "--no-audit"]))
+}
+
+/// Checks the format, the types, the lints and the built packages.
+pub(super) fn lint(workspace: &Workspace, _: Extent) -> Result<Found> {
+    install_if_missing(workspace)?;
+    for script in SCRIPTS {
+        process::run(npm(workspace, &["run", "--silent", script]))?;
+    }
+    Ok(Found::Passed(String::new()))
+}
+
+/// Runs all tests except [`SLOW_TESTS`].
+pub(super) fn quick_tests(workspace: &Workspace, _: Extent) -> Result<Found> {
+    let excluded = SLOW_TESTS.iter().flat_map(|file| ["--exclude", file]);
+    test(workspace, &excluded.collect::<Vec<_>>())
+}
+
+/// Runs [`SLOW_TESTS`].
+pub(super) fn slow_tests(workspace: &Workspace, _: Extent) -> Result<Found> {
+    test(workspace, SLOW_TESTS)
+}
+
+/// Runs the tests that these arguments of vitest select, with the server of the other tests.
+fn test(workspace: &Workspace, selection: &[&str]) -> Result<Found> {
+    let binaries = workspace.build_binaries()?;
+    install_if_missing(workspace)?;
+    process::run(npm(workspace, &["run", "--silent", "build"]))?;
     let counts = workspace.target_dir()?.join("sdk-tests.json");
-    let mut tests = npm(&["test", "--silent", "--"]);
+    let mut tests = npm(workspace, &["test", "--silent", "--"]);
     tests
+        .args(selection)
         .args(["--reporter=default", "--reporter=json"])
         .arg(format!("--outputFile.json={}", counts.display()))
         .env("EVERMIND_BIN", binaries.join("evermind"));

@@ -1,32 +1,17 @@
-//! One stage of `cargo xtask test`.
+//! One stage of `cargo xtask check`.
 
 use anyhow::Result;
 
 use crate::stages::need::Need;
 use crate::workspace::Workspace;
 
-/// The set of stages that `cargo xtask test` runs.
+/// The checks that must run for a stage to pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// The stages to run before each commit. Passes with only Rust and a C linker installed,
-    /// and takes no longer with more tools.
-    Quick,
-    /// Everything, as in CI. A skipped stage is a failure.
+    /// The checks whose tools are installed. The others are reported as skipped.
+    Installed,
+    /// Every check, as in CI. A skipped check is a failure.
     All,
-}
-
-/// The part of `.ci/run` that runs a stage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Part {
-    /// The stages that run by default.
-    Quick,
-    Lint,
-    Test,
-    Clients,
-    Upgrade,
-    Sim,
-    /// Stages that take minutes, and that hardly any change can break. `--all` leaves them out.
-    Nightly,
 }
 
 /// The outcome of a stage that did not fail.
@@ -39,10 +24,8 @@ pub(crate) enum Found {
 
 /// One check.
 pub(crate) struct Stage {
-    /// The name for `--only`.
+    /// The name on the command line.
     pub(crate) name: &'static str,
-    /// The part of CI that it belongs to.
-    pub(crate) part: Part,
     /// The stage is skipped if one of these is not installed.
     pub(crate) needs: &'static [Need],
     /// Runs the check. An error means that it failed or could not be made.
@@ -53,16 +36,10 @@ impl Stage {
     /// Creates a stage.
     pub(crate) const fn new(
         name: &'static str,
-        part: Part,
         needs: &'static [Need],
         run: fn(&Workspace, Extent) -> Result<Found>,
     ) -> Self {
-        Self {
-            name,
-            part,
-            needs,
-            run,
-        }
+        Self { name, needs, run }
     }
 
     /// Returns the first required tool that is not installed.

@@ -9,13 +9,13 @@ use crate::{process, sim};
 
 /// Runs the alerts in a real Prometheus.
 pub(super) fn prometheus(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let args = ["test", "--workspace", "--locked", "--test", "alerts"];
+    let args = ["test", "--locked", "--test", "alerts"];
     to_found(process::run(workspace.cargo(&args)))
 }
 
 /// Tests backups against a real S3 server. `.ci/run --nightly` also runs the test that takes minutes.
 pub(super) fn s3(workspace: &Workspace, _: Extent) -> Result<Found> {
-    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "s3"]);
+    let mut command = workspace.cargo(&["test", "--locked", "--test", "s3"]);
     command.args(["--", "--skip", "nightly_"]);
     to_found(process::run(command))
 }
@@ -25,15 +25,6 @@ pub(super) fn advice(workspace: &Workspace, _: Extent) -> Result<Found> {
     let mut command = sim::cargo(workspace, "test")?;
     command.args(["--test", "advice", "--", "--nocapture", "--test-threads=1"]);
     to_found(process::run(command))
-}
-
-pub(super) fn doc(workspace: &Workspace, _: Extent) -> Result<Found> {
-    to_found(process::run(workspace.cargo(&[
-        "test",
-        "--workspace",
-        "--locked",
-        "--doc",
-    ])))
 }
 
 /// Runs the model tests of `raft/loom`, which is not part of the workspace.

@@ -36,7 +36,7 @@ fn run_scenarios(workspace: &Workspace, from: &str, filters: &[&str]) -> Result<
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,
     };
-    let mut command = workspace.cargo(&["test", "--workspace", "--locked", "--test", "scenarios"]);
+    let mut command = workspace.cargo(&["test", "--locked", "--test", "scenarios"]);
     command.args(["--", "--nocapture", "--test-threads=1"]);
     command.args(filters).env("EVERMIND_PREVIOUS", previous);
     process::run(command)
@@ -64,7 +64,7 @@ pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
     process::run(workspace.program("git", &["archive", "--output", &archive, commit]))?;
     // Fresh modification times: otherwise cargo would keep the build of a later commit.
     process::run(workspace.program("tar", &["-xm", "-f", &archive, "-C", &source]))?;
-    // The features and the profile of this version's dependencies, so that cargo reuses them.
+    // The features and the profile of this version's dependencies, so that cargo reuses most.
     let mut build = workspace.cargo(&["build", "--locked", "--workspace", "--bin", "evermind"]);
     build.env("CARGO_PROFILE_DEV_DEBUG", "false");
     build.env("CARGO_BUILD_BUILD_DIR", workspace.target_dir()?);

@@ -70,7 +70,7 @@ fn play(plan: &[Next]) -> Scenario {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// More cases: `PROPTEST_CASES=10000 cargo test -p evermind-checker --test log_checker`
+    /// More cases: `PROPTEST_CASES=10000 cargo test --test log_checker`
     #[test]
     fn a_random_correct_history_passes_even_if_replies_are_lost(
         plan in vec(next(), 1..80),

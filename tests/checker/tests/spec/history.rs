@@ -97,7 +97,7 @@ fn budgets() -> impl Strategy<Value = ApplyBudget> {
     ]
 }
 
-/// Runs `test` on `percent` % of `PROPTEST_CASES` (by default 256) histories.
+/// Runs `test` on `percent` % of `PROPTEST_CASES` histories. `.cargo/config.toml` has the default.
 pub(crate) fn check(
     histories: &impl Strategy<Value = History>,
     percent: u32,
@@ -107,9 +107,10 @@ pub(crate) fn check(
         Ok(seed) => seed.parse().expect("EVERMIND_SEED is a number"),
         Err(_) => RandomState::new().build_hasher().finish(),
     };
-    println!("reproduce: EVERMIND_SEED={seed} cargo test -p evermind-checker --test spec");
+    let cases = ProptestConfig::default().cases;
+    println!("reproduce: EVERMIND_SEED={seed} PROPTEST_CASES={cases} cargo test --test spec");
     let mut runner = TestRunner::new(ProptestConfig {
-        cases: (ProptestConfig::default().cases * percent).div_ceil(100),
+        cases: (cases * percent).div_ceil(100),
         failure_persistence: None,
         rng_seed: RngSeed::Fixed(seed),
         ..ProptestConfig::default()

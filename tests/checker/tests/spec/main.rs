@@ -1,6 +1,6 @@
 //! The server's table agrees with the reference model, and with an observer, on every history.
 //!
-//! More cases: `PROPTEST_CASES=20000 cargo test -p evermind-checker --test spec`
+//! More cases: `PROPTEST_CASES=20000 cargo test --test spec`
 #![allow(clippy::unwrap_used)]
 
 mod agreement;

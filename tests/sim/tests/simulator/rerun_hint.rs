@@ -9,7 +9,7 @@ impl Drop for RerunHint {
     fn drop(&mut self) {
         let this = thread::current();
         if let (true, Some(test)) = (thread::panicking(), this.name()) {
-            eprintln!("--- run again: cargo nextest run -p evermind-sim -E 'test(={test})'");
+            eprintln!("--- run again: cargo test --test simulator -- --exact {test}");
         }
     }
 }
