@@ -28,8 +28,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The parts of .ci/run.
-        part: [lint, test, clients, faults, sim, upgrade, mutants, counts, nightly, sdks, redis, packages, kubernetes]
+        # The parts of .ci/run. `faults-full` includes `faults`.
+        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, sdks, redis, packages, kubernetes]
         exclude:
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}
@@ -73,4 +73,4 @@ jobs:
           brew install coreutils
           echo "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
       - run: rustup toolchain install
-      - run: cargo test --locked --bin evermind --test e2e -- --test-threads 1 'lock::run' 'cli::lock_run' 'cli::session_run'
+      - run: cargo test --locked -p evermind --bin evermind --test e2e --test smoke -- --test-threads 1 'commands::the_command_is_terminated' 'lock::run' 'cli::lock_run' 'cli::session_run'
