@@ -2,6 +2,7 @@
 
 mod error;
 mod listing;
+mod redact;
 mod transport;
 
 use std::io;

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use evermind_process::exit::Failure;
 
+use super::redact::redact;
+
 const CREDENTIALS: &str = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that they may list, read, write and delete objects in the bucket";
 const REGION: &str = "set AWS_REGION to the region of the bucket";
 
@@ -64,6 +66,7 @@ pub(super) fn failed(verb: &str, url: &Path, error: &(dyn Error + 'static)) -> F
             "check the server, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         }
     };
+    let why = redact(&why);
     Failure::new(format!("cannot {verb} {}: {why}", url.display())).hint(hint)
 }
 
@@ -111,6 +114,14 @@ pub(super) fn check_variables(
             return Err(
                 Failure::usage(format!("{name} contains a control character"))
                     .hint("remove the line break at the end of the value"),
+            );
+        }
+        if name == "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
+            && std::fs::read_to_string(&*value).is_ok_and(|token| token.contains(char::is_control))
+        {
+            return Err(
+                Failure::usage(format!("the file in {name} contains a control character"))
+                    .hint("remove the line break at the end of the file"),
             );
         }
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);

@@ -108,6 +108,11 @@ impl Service {
         }
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let mut body = body.map_err(|error| broken(&*error))?.to_bytes();
+        // Errors quote the body, and the page of a gateway may quote the request's headers.
+        let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+        if !head.status.is_success() && !text.trim_ascii_start().starts_with(b"<") {
+            body.clear();
+        }
         // `object_store` has no public type for this status.
         if is_read && head.status == StatusCode::BAD_REQUEST {
             let body = String::from_utf8_lossy(&body).into_owned();
