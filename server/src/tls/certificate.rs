@@ -25,6 +25,19 @@ pub struct Certificate {
 }
 
 impl Certificate {
+    /// Fails unless the validity has begun at `now`. The usual cause is a wrong clock.
+    pub(super) fn check_begun(&self, now: SystemTime) -> Result<(), String> {
+        if now >= self.begins {
+            return Ok(());
+        }
+        let subject = &self.subject;
+        let begins = humantime::format_rfc3339_seconds(self.begins);
+        let now = humantime::format_rfc3339_seconds(now.max(SystemTime::UNIX_EPOCH));
+        Err(format!(
+            "this machine's clock shows {now}, and the certificate {subject:?} is not valid before {begins}"
+        ))
+    }
+
     /// Parses a DER certificate without verifying its signature or dates. Fails if it is malformed.
     pub fn read(der: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, found) =

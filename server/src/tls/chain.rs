@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use humantime::format_rfc3339_seconds;
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
@@ -62,12 +61,7 @@ impl Chain {
                 let expiry = certificate.expiry();
                 return Err(format!("the certificate {subject:?} expired on {expiry}"));
             }
-            if now < certificate.begins {
-                let begins = format_rfc3339_seconds(certificate.begins);
-                return Err(format!(
-                    "the certificate {subject:?} is not valid before {begins}"
-                ));
-            }
+            certificate.check_begun(now)?;
         }
         Ok(())
     }

@@ -184,6 +184,9 @@ fn read(source: &Source, own_names: &[String]) -> Result<(Vec<u8>, Arc<Loaded>),
         // Not a usage error: the clock may not be set yet, or the files may be mid-rotation.
         Failure::new(format!("cannot use the TLS certificate: {why}")).hint(match source {
             Source::Files(_) => "run `evermind tls check` to diagnose the three files",
+            Source::SelfIssued(own) if SystemTime::now() < own.issuer.certificate.begins => {
+                "set the clock, for example with `timedatectl set-ntp true`"
+            }
             Source::SelfIssued(_) => "--ca-cert must be a CA that may sign for this node's names",
         })
     })

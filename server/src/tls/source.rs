@@ -28,6 +28,8 @@ impl Source {
         match self {
             Self::Files(files) => files.read(),
             Self::SelfIssued(own) => {
+                // Otherwise the new certificate fails to verify, which would blame the CA.
+                own.issuer.certificate.check_begun(SystemTime::now())?;
                 let names = own_names.iter().chain(&own.extra_names).cloned();
                 let issued = own.issuer.issue("Evermind node", names, own.lifetime);
                 let issued = issued.map_err(|error| error.to_string())?;
