@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::Gauges;
-use nix::sys::statvfs::statvfs;
+use evermind_storage::disk::{Disk as _, RealDisk};
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Free disk space below which a warning is logged. It leaves room for the log, which grows 16 MiB
 /// at a time, and for a new snapshot, which is written before the previous one is deleted.
 const LOW_BYTES: u64 = 1 << 30;
 
-const CHECK_EVERY: Duration = Duration::from_mins(1);
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// While disk space is low, the warning is repeated after this many checks.
-const WARN_EVERY: u32 = 10;
+const WARN_EVERY: u32 = 120;
 
 /// Logs warnings while the data directory has less than 1 GiB free. Never returns.
 pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
@@ -47,15 +47,9 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
     }
 }
 
-/// Returns the bytes available to this process at `path`, or `None` if `statvfs` fails.
+/// Returns the bytes available to this process at `path`, or `None` if that is unknown.
 pub fn free_bytes(path: &std::path::Path) -> Option<u64> {
-    let found = statvfs(path).ok()?;
-    #[allow(clippy::useless_conversion, reason = "u64 only on some systems")]
-    let (blocks, size) = (
-        u64::from(found.blocks_available()),
-        u64::from(found.fragment_size()),
-    );
-    blocks.checked_mul(size)
+    RealDisk.free_bytes(path)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod lock;
 mod marks;
 mod member_file;
 mod node_file;
+mod reserve;
 mod restored;
 mod small_file;
 

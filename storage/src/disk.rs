@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub use dry_run::DryRunDisk;
 pub(crate) use dry_run::MemoryFile;
-pub use real::{RealDisk, sync_times};
+pub use real::{RealDisk, recent_sync_time, sync_times};
 
 /// A file system. Paths are absolute or relative to the working directory, as with [`std::fs`].
 pub trait Disk: Send + Sync + 'static {
@@ -33,6 +33,10 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns the device id of the file system that contains `path`. The default returns 0.
     fn device(&self, _path: &Path) -> io::Result<u64> {
         Ok(0)
+    }
+    /// Returns the free space of the file system that contains `path`, or `None` if it is unknown.
+    fn free_bytes(&self, _path: &Path) -> Option<u64> {
+        None
     }
 }
 

@@ -12,6 +12,7 @@ pub mod histogram;
 pub mod history_file;
 pub mod log;
 pub mod preflight;
+pub mod recent;
 pub mod restore;
 pub mod state_machine;
 #[cfg(feature = "testing")]

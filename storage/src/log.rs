@@ -54,6 +54,7 @@ mod writer;
 pub use error::{DiskError, LogFailure, LogOpenError};
 pub(crate) use preflight::find_unsupported;
 pub use reader::LogReader;
+pub use shared::VoteWrite;
 pub use store::{LogRecovery, LogStore};
 
 /// Size limits of a log. Nodes use the [`Default`]; tests use smaller limits.

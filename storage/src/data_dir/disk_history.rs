@@ -12,6 +12,7 @@ use evermind_lock::command::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
+use super::reserve;
 use super::small_file::SmallFile;
 use crate::disk::Disk;
 use crate::entry::LogIdRecord;
@@ -68,7 +69,21 @@ impl PeerHistories {
 
     /// Durably saves the histories in the data directory `dir`. Blocks. Fails on an I/O error.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
-        FILE.write(disk, dir, self)
+        FILE.write(disk, dir, self)?;
+        // The histories are saved even if the reserve is not.
+        let _ = reserve::fill(disk, dir);
+        Ok(())
+    }
+
+    /// Works like [`Self::write`], but on a full disk uses up to 512 KiB that earlier writes have
+    /// reserved.
+    pub fn write_urgently(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
+        loop {
+            match self.write(disk, dir) {
+                Err(error) if error.is_disk_full() && reserve::release(disk, dir).is_ok() => {}
+                written => return written,
+            }
+        }
     }
 
     /// Checks the disk history that a peer reports against the stored history, and updates the
@@ -122,6 +137,11 @@ impl PeerHistories {
             known.synced = Some(entry);
         }
         is_new
+    }
+
+    /// Returns the newest committed entry that a peer has reported to be on its disk.
+    pub fn last_synced(&self, node: NodeId) -> Option<LogIdRecord> {
+        self.0.get(&node)?.synced
     }
 
     /// Returns the number of peers with a recorded history.

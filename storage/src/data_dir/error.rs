@@ -109,6 +109,11 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
+    /// Returns `true` if a write failed for lack of space. It may succeed later.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull)
+    }
+
     /// Returns `true` if a file could not be opened because the process or the system has reached
     /// its limit on open files. The operation may succeed later.
     pub fn is_out_of_descriptors(&self) -> bool {

@@ -5,13 +5,22 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::{Disk, DiskFile};
 use crate::histogram::Histogram;
+use crate::recent::Recent;
 
 /// Latencies of fdatasync calls. Global, because a process runs only one node.
 static SYNC_TIMES: Histogram = Histogram::new();
+static RECENT_SYNC_TIMES: Mutex<Recent<5>> = Mutex::new(Recent::new());
+
+/// Returns the median latency of this process's last five [`DiskFile::sync_data`] calls.
+pub fn recent_sync_time() -> Duration {
+    RECENT_SYNC_TIMES.lock().percentile(50)
+}
 
 /// Returns the latency histogram of this process's [`DiskFile::sync_data`] calls.
 pub fn sync_times() -> &'static Histogram {
@@ -77,6 +86,12 @@ impl Disk for RealDisk {
     fn device(&self, path: &Path) -> io::Result<u64> {
         Ok(fs::metadata(path)?.dev())
     }
+
+    fn free_bytes(&self, path: &Path) -> Option<u64> {
+        let disk = rustix::fs::statvfs(path).ok()?;
+        // Some file systems report no sizes.
+        (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
 }
 
 struct RealFile(File);
@@ -101,7 +116,9 @@ impl DiskFile for RealFile {
     fn sync_data(&self) -> io::Result<()> {
         let start = Instant::now();
         let synced = self.0.sync_data();
-        SYNC_TIMES.observe(start.elapsed());
+        let elapsed = start.elapsed();
+        SYNC_TIMES.observe(elapsed);
+        RECENT_SYNC_TIMES.lock().record(elapsed);
         synced
     }
 }

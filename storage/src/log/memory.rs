@@ -58,11 +58,15 @@ pub(super) struct Memory {
     pub(super) state: State,
     /// The state of the log on disk.
     pub(super) synced: State,
+    /// A vote that is written with the next entry: see [`Memory::defer_vote`].
+    pub(super) deferred_vote: Option<VoteRecord>,
     pub(super) cache: Cache,
     pub(super) frames: FrameIndex,
     pub(super) segments: VecDeque<Segment>,
     /// Total bytes of all frames written.
     pub(super) position: u64,
+    /// The number of segments that the writer has added or deleted. Each needs syncs of its own.
+    pub(super) segment_changes: u64,
     pub(super) queue: VecDeque<Batch>,
     /// Payload bytes in the queue and in the batch being written.
     pub(super) queued_bytes: usize,
@@ -104,6 +108,9 @@ impl Memory {
 
     /// Queues an entry and its encoding. The caller must check that the entry leaves no index gap.
     pub(super) fn append(&mut self, entry: Entry, bytes: &[u8]) {
+        if let Some(vote) = self.deferred_vote {
+            self.vote(vote);
+        }
         let id = LogIdRecord::from(entry.log_id);
         self.state.last = Some(id);
         let state = self.state;
@@ -136,7 +143,32 @@ impl Memory {
         batch
     }
 
+    /// Keeps a vote for the next append if it only says that the stored candidate has won, and
+    /// returns `true` then. Raft needs just the term and the candidate on disk (Raft paper, figure
+    /// 2), and on a slow disk a second sync would outlast the new leader's lease.
+    pub(super) fn defer_vote(&mut self, vote: VoteRecord) -> bool {
+        let granted = Some(VoteRecord {
+            committed: false,
+            ..vote
+        });
+        let is_stored = self.synced.vote == granted && self.state.vote == granted;
+        self.deferred_vote = is_stored.then_some(vote);
+        is_stored
+    }
+
+    /// Returns the vote on disk. It counts as won as soon as [`Self::defer_vote`] has said so.
+    pub(super) fn stored_vote(&self) -> Option<VoteRecord> {
+        let synced = self.synced.vote?;
+        let won = VoteRecord {
+            committed: true,
+            ..synced
+        };
+        let has_won = self.deferred_vote.or(self.state.vote) == Some(won);
+        Some(if has_won { won } else { synced })
+    }
+
     pub(super) fn vote(&mut self, vote: VoteRecord) {
+        self.deferred_vote = None;
         self.state.vote = Some(vote);
         self.small(|out| {
             evermind_lock::mutant!(VoteNotPersisted: return);

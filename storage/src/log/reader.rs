@@ -58,12 +58,12 @@ impl LogReader {
     }
 
     /// Returns the vote on disk; `None` if there is no vote or a newer vote is being written.
-    fn synced_vote(&self) -> io::Result<Option<Vote>> {
+    fn stored_vote(&self) -> io::Result<Option<Vote>> {
         let memory = self.shared.live()?;
+        let newest = memory.deferred_vote.or(memory.state.vote);
         let vote = memory
-            .synced
-            .vote
-            .filter(|_| memory.synced.vote == memory.state.vote);
+            .stored_vote()
+            .filter(|stored| Some(*stored) == newest);
         Ok(vote.map(Vote::from))
     }
 
@@ -71,7 +71,7 @@ impl LogReader {
         &self,
         leader: LeaderIdOf<TypeConfig>,
     ) -> Result<(), LeaderBoundedStreamError<TypeConfig>> {
-        let vote = self.synced_vote()?;
+        let vote = self.stored_vote()?;
         if vote.is_some_and(|vote| vote.committed && vote.leader_id == leader) {
             return Ok(());
         }
@@ -121,7 +121,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.live()?.synced.vote.map(Vote::from))
+        Ok(self.shared.live()?.stored_vote().map(Vote::from))
     }
 
     async fn limited_get_log_entries(

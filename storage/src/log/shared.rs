@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
@@ -15,6 +16,22 @@ use super::segment;
 use crate::blocking::{BlockingExecutor, Signal};
 use crate::disk::Disk;
 use crate::types::LogId;
+
+/// The state of the latest write of a vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VoteWrite {
+    /// No vote was written since the log was opened.
+    None,
+    /// The vote is not on disk yet.
+    Pending,
+    /// The vote is on disk.
+    Synced {
+        /// The Raft term of the vote.
+        term: u64,
+        /// The time that the write took.
+        duration: Duration,
+    },
+}
 
 pub(super) struct SharedLog {
     pub(super) disk: Arc<dyn Disk>,
@@ -29,6 +46,7 @@ pub(super) struct SharedLog {
     pub(super) queued: Notify,
     pub(super) failed: watch::Sender<Option<LogFailure>>,
     pub(super) last_synced: watch::Sender<Option<LogId>>,
+    pub(super) vote_writes: watch::Sender<VoteWrite>,
 }
 
 impl SharedLog {
@@ -51,6 +69,7 @@ impl SharedLog {
             queued: Notify::new(),
             failed: watch::channel(None).0,
             last_synced: watch::channel(last_synced).0,
+            vote_writes: watch::Sender::new(VoteWrite::None),
         }
     }
 
@@ -132,6 +151,12 @@ impl SharedLog {
             );
             match made {
                 Ok(blank) => shared.lock().spare = Spare::Ready(blank),
+                // The current segment still has room. When it is full, the writer tries again.
+                Err(error) if error.error.kind() == io::ErrorKind::StorageFull => {
+                    tracing::warn!(%error, "the disk is full: the node stops when the current log segment is used up; hint: free some space");
+                    let _ = shared.disk.remove(&error.path);
+                    shared.lock().spare = Spare::None;
+                }
                 Err(error) => {
                     shared.lock().spare = Spare::None;
                     shared.fail(error.into());

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::error::{LogFailure, LogOpenError};
 use super::memory::{Completion, Memory, Spare};
@@ -16,7 +17,7 @@ use super::record;
 use super::recovery::{self, Recovered};
 use super::{LogOptions, directory};
 
-use super::shared::SharedLog;
+use super::shared::{SharedLog, VoteWrite};
 use super::writer::LogWriter;
 use crate::blocking::BlockingExecutor;
 use crate::disk::Disk;
@@ -100,10 +101,12 @@ impl LogStore {
         let memory = Memory {
             state: log.state,
             synced: log.state,
+            deferred_vote: None,
             cache: log.cache,
             frames: log.frames,
             segments: log.segments,
             position: log.position,
+            segment_changes: 0,
             queue: VecDeque::new(),
             queued_bytes: 0,
             writing_cut: None,
@@ -166,6 +169,11 @@ impl LogStore {
         self.shared().last_synced.subscribe()
     }
 
+    /// Returns a channel that reports the start and the end of each write of a vote.
+    pub fn watch_vote_writes(&self) -> watch::Receiver<VoteWrite> {
+        self.shared().vote_writes.subscribe()
+    }
+
     /// Returns the size on disk, in bytes, of the log entries after `index`. A write batch that
     /// contains any of these entries counts in full.
     pub fn bytes_since(&self, index: u64) -> u64 {
@@ -189,7 +197,8 @@ impl LogStore {
     /// id changes whenever a write completes, so an id that stays the same means a stalled disk.
     pub fn pending_write(&self) -> Option<u64> {
         let memory = self.shared().lock();
-        (memory.queued_bytes > 0 || !memory.queue.is_empty()).then_some(memory.position)
+        (memory.queued_bytes > 0 || !memory.queue.is_empty())
+            .then_some(memory.position + memory.segment_changes)
     }
 
     /// Waits until a write is queued; returns at once if a write was queued since the last call.
@@ -250,8 +259,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         // On disk before the vote is answered: a restarted node must not vote twice in a term (Raft
         // paper, figure 2: persistent state).
+        let term = vote.leader_id.term;
         let vote = VoteRecord::from(*vote);
-        self.write_through(|memory| memory.vote(vote)).await
+        if self.shared().writable()?.defer_vote(vote) {
+            return Ok(());
+        }
+        let writes = &self.shared().vote_writes;
+        let began = Instant::now();
+        writes.send_replace(VoteWrite::Pending);
+        self.write_through(|memory| memory.vote(vote)).await?;
+        let duration = began.elapsed();
+        writes.send_replace(VoteWrite::Synced { term, duration });
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

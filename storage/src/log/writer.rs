@@ -125,7 +125,6 @@ impl LogWriter {
             }
         };
         // Zero-filling a segment is slow. Without a spare, all callers wait for it.
-        let took_spare = spare.is_some();
         let blank = if let Some(blank) = spare {
             blank
         } else {
@@ -140,13 +139,16 @@ impl LogWriter {
             state: self.state,
         };
         let segment = segment::install(&*shared.disk, &shared.dir, blank, &head, self.sequence)?;
-        shared.lock().segments.push_back(segment.clone());
+        let mut memory = shared.lock();
+        memory.segments.push_back(segment.clone());
+        memory.segment_changes += 1;
+        let needs_spare = matches!(memory.spare, Spare::None);
+        drop(memory);
         self.segment = segment;
         self.offset = frame::SECTOR_BYTES as u64;
         self.position += frame::SECTOR_BYTES as u64;
         self.sequence += 1;
-        // Otherwise one is already being prepared, or its preparation has failed.
-        if took_spare {
+        if needs_spare {
             shared.make_spare();
         }
         Ok(())
@@ -179,6 +181,7 @@ impl LogWriter {
             if let Err(error) = self.remove(&segment) {
                 return self.shared.fail(error.into());
             }
+            self.shared.lock().segment_changes += 1;
         }
     }
 

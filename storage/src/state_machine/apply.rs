@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use evermind_lock::command::Action;
 use evermind_lock::lock_event::LockEvent;
 use evermind_lock::outcome::Event;
 use evermind_lock::table::{ApplyBudget, EntryContext};
@@ -76,6 +77,7 @@ impl StateMachine {
             };
             let log_id = entry.log_id;
             let first_event = self.lock_events.len();
+            let is_expire = matches!(&entry.payload, EntryPayload::Normal(proposal) if matches!(proposal.command.action, Action::Expire));
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Membership(membership) => {
@@ -106,6 +108,8 @@ impl StateMachine {
                 }
             }
             state.last_applied = Some(log_id);
+            let is_tick = is_expire && self.lock_events.len() == first_event;
+            state.trailing_ticks = if is_tick { state.trailing_ticks + 1 } else { 0 };
             self.observer
                 .record(&state.table, log_id.index, &self.lock_events[first_event..]);
             responders.extend(responder);

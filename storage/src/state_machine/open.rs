@@ -59,12 +59,14 @@ impl StateMachine {
                 last_applied: restored.meta.last_applied(),
                 membership: restored.meta.membership(),
                 generation: 0,
+                trailing_ticks: 0,
             },
             None => TableState {
                 table: LockTable::with_hash_key(hash_key()).with_budget(options.apply_budget),
                 last_applied: None,
                 membership: StoredMembership::default(),
                 generation: 0,
+                trailing_ticks: 0,
             },
         };
         let table = Arc::new(SharedTable::new(state, options.synced, installed));

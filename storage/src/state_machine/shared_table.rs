@@ -18,6 +18,8 @@ pub(super) struct TableState {
     /// The number of times a snapshot has replaced the lock table. After each replacement, the next
     /// checkpoint rewrites all records.
     pub(super) generation: u64,
+    /// The number of entries, up to `last_applied`, that only carried the time.
+    pub(super) trailing_ticks: u64,
 }
 
 impl TableState {
@@ -122,6 +124,7 @@ impl SharedTable {
         state.last_applied = meta.last_applied();
         state.membership = meta.membership();
         state.generation += 1;
+        state.trailing_ticks = 0;
         let progress = state.progress();
         drop(state);
         // Drop the old table after the lock is released: freeing a large one takes long.
@@ -174,6 +177,14 @@ impl StateMachineHandle {
     /// Returns how far the table has applied the log.
     pub fn progress(&self) -> Progress {
         self.0.progress()
+    }
+
+    /// Returns the index of the last applied entry that did more than carry the time.
+    pub fn last_change(&self) -> u64 {
+        let state = self.0.read();
+        state
+            .last_applied
+            .map_or(0, |id| id.index.saturating_sub(state.trailing_ticks))
     }
 
     /// Returns the cluster's members as of the newest applied entry.

@@ -82,6 +82,11 @@ pub trait TableStore: Send {
 
     /// Passes all changes to the operating system.
     fn flush(&mut self) -> Result<(), TableError>;
+
+    /// Returns `true` if the disk has so little free space that it should be left to the log.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
 }
 
 /// The iterator of [`TableStore::scan`]. Ends after the first error.

@@ -25,6 +25,8 @@ pub enum CheckpointStep {
     Unchanged,
     /// The checkpoint is postponed, because the log has not yet synced all applied entries.
     Waiting,
+    /// The checkpoint is postponed, because the disk is almost full.
+    DiskFull,
     /// A checkpoint was written.
     Written {
         /// The number of records put or deleted.
@@ -66,6 +68,8 @@ pub struct Checkpointer {
     /// True if the stored checkpoint is marked as unfinished with [`UNFINISHED_KEY`].
     unfinished: bool,
     waiting: Option<Pending>,
+    /// True if a write has met a full disk. sled repeats that error for as long as it is open.
+    is_poisoned: bool,
 }
 
 impl Checkpointer {
@@ -88,12 +92,31 @@ impl Checkpointer {
             rewrite: stored.is_none(),
             unfinished: false,
             waiting: None,
+            is_poisoned: false,
         }
     }
 
     /// Writes a checkpoint if the lock table has changed. Blocks, but locks the table only briefly.
     /// Fails on a storage engine error; the next call then rewrites the whole checkpoint.
     pub fn step(&mut self) -> Result<CheckpointStep, TableError> {
+        if self.is_poisoned || self.store.is_disk_full() {
+            // The changes would pile up in memory, so the next checkpoint writes all records.
+            self.rewrite = true;
+            self.waiting = None;
+            drop(self.shared.changed());
+            return Ok(CheckpointStep::DiskFull);
+        }
+        match self.write() {
+            Err(error) if self.store.is_disk_full() => {
+                tracing::warn!(%error, "the disk became full during a checkpoint: there are no further checkpoints until the next start, which uses the snapshot and the log");
+                self.is_poisoned = true;
+                Ok(CheckpointStep::DiskFull)
+            }
+            written => written,
+        }
+    }
+
+    fn write(&mut self) -> Result<CheckpointStep, TableError> {
         // 1. Take the changes, unless the previous step's changes are still waiting for the log.
         let (generation, applied) = self.shared.position();
         let waiting = self.waiting.take();

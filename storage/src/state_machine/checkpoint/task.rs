@@ -27,9 +27,8 @@ struct Control {
     signal: Arc<Signal>,
     mode: AtomicU8,
     requested: AtomicU64,
-    /// The number of checkpoints that had been requested when the checkpointer last found nothing
-    /// to write.
-    unchanged: AtomicU64,
+    /// The number of requests that the stored checkpoint satisfies.
+    satisfied: AtomicU64,
 }
 
 impl CheckpointTask {
@@ -43,6 +42,7 @@ impl CheckpointTask {
         let (end, ended) = oneshot::channel();
         let mut working = Some((checkpointer, end));
         let shared = Arc::clone(&control);
+        let mut previous = CheckpointStep::Unchanged;
         let step = move || {
             let request = shared.requested.load(Ordering::Acquire);
             let mode = shared.mode.load(Ordering::Acquire);
@@ -50,10 +50,13 @@ impl CheckpointTask {
                 && mode != ABANDON
             {
                 match checkpointer.step() {
-                    Ok(CheckpointStep::Unchanged) => {
-                        shared.unchanged.store(request, Ordering::Release);
+                    Ok(step) => {
+                        if is_current(previous, step) {
+                            shared.satisfied.store(request, Ordering::Release);
+                        }
+                        log_disk_full(previous, step);
+                        previous = step;
                     }
-                    Ok(CheckpointStep::Waiting | CheckpointStep::Written { .. }) => {}
                     Err(error) => failed(error),
                 }
             }
@@ -80,11 +83,10 @@ impl CheckpointTask {
         self.control.signal.notify();
     }
 
-    /// Returns `true` if the last checkpoint run found nothing to write. No further call of `tick`
-    /// is then needed until an entry is applied.
+    /// Returns `true` if the checkpoint has every entry that was applied before the last `tick`.
     pub fn is_settled(&self) -> bool {
-        let unchanged = self.control.unchanged.load(Ordering::Acquire);
-        unchanged == self.control.requested.load(Ordering::Acquire)
+        let satisfied = self.control.satisfied.load(Ordering::Acquire);
+        satisfied == self.control.requested.load(Ordering::Acquire)
     }
 
     /// Writes a final checkpoint and closes the store.
@@ -99,6 +101,29 @@ impl CheckpointTask {
     fn end(&self, mode: u8) {
         self.control.mode.store(mode, Ordering::Release);
         self.control.signal.notify();
+    }
+}
+
+/// Returns `true` if the checkpoint has every entry that was applied when `step` began.
+fn is_current(previous: CheckpointStep, step: CheckpointStep) -> bool {
+    match step {
+        CheckpointStep::Unchanged => true,
+        // After a wait, it has written the changes that the earlier step took.
+        CheckpointStep::Written { .. } => previous != CheckpointStep::Waiting,
+        CheckpointStep::Waiting | CheckpointStep::DiskFull => false,
+    }
+}
+
+fn log_disk_full(previous: CheckpointStep, step: CheckpointStep) {
+    match (
+        previous == CheckpointStep::DiskFull,
+        step == CheckpointStep::DiskFull,
+    ) {
+        (false, true) => tracing::warn!(
+            "the disk is full: checkpoints are postponed, and the node serves while its log has room; hint: free some space"
+        ),
+        (true, false) => tracing::info!("the disk has free space again: checkpoints continue"),
+        _ => {}
     }
 }
 

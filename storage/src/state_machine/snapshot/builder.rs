@@ -2,9 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
 
+use super::SNAPSHOT_BYTES_MAX;
 use super::file::SnapshotFile;
 use super::store::{SnapshotOrigin, SnapshotStore};
 use crate::blocking::{BlockingExecutor, offload};
@@ -13,6 +15,8 @@ use crate::state_machine::shared_table::{FrozenState, SharedTable};
 use crate::types::TypeConfig;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
+
+const DISK_FULL_PAUSE: Duration = Duration::from_secs(5);
 
 /// Builds a snapshot of the table as of the creation of this builder.
 pub struct SnapshotBuilder {
@@ -39,12 +43,27 @@ impl SnapshotBuilder {
             state,
         }
     }
-}
 
-impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = SnapshotFile;
+    /// Waits until the disk has `bytes` free. Returns `false` if its free space is unknown.
+    async fn await_space(&self, bytes: u64) -> bool {
+        let free_bytes = || {
+            let snapshots = Arc::clone(&self.snapshots);
+            offload(&*self.executor, "snapshot-build", move || {
+                snapshots.free_bytes()
+            })
+        };
+        if free_bytes().await.is_none() {
+            return false;
+        }
+        loop {
+            tokio::time::sleep(DISK_FULL_PAUSE).await;
+            if free_bytes().await >= Some(bytes) {
+                return true;
+            }
+        }
+    }
 
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+    async fn build(&mut self) -> Result<Snapshot, io::Error> {
         // 1. Freeze the state. The first call uses the one frozen at creation.
         let state = self.state.take().unwrap_or_else(|| self.table.freeze());
         if let Some(current) = self.snapshots.current()
@@ -75,6 +94,28 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         })
         .await?;
         Ok(file.into())
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        let mut needed_bytes = self.snapshots.current().map_or(0, |last| last.len());
+        loop {
+            match self.build().await {
+                // Any error stops consensus, although the log may still have room.
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                    tracing::warn!(%error, "the disk is full: the snapshot is postponed; hint: free some space");
+                    // A snapshot that does not fit would keep taking the space that the log needs.
+                    needed_bytes = (2 * needed_bytes).clamp(1 << 20, SNAPSHOT_BYTES_MAX);
+                    if !self.await_space(needed_bytes).await {
+                        return Err(error);
+                    }
+                }
+                built => return built,
+            }
+        }
     }
 }
 

@@ -202,6 +202,11 @@ impl SnapshotStore {
         self.write_records(state.meta, state.records.into_records(), throttle)
     }
 
+    /// Returns the free space of the disk, or `None` if it is unknown. Blocks.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes(&self.dir)
+    }
+
     /// Writes records to a synced temporary file, calling `throttle` between units of work. Blocks.
     pub(super) fn write_records(
         &self,

@@ -139,6 +139,10 @@ impl<S: TableStore> TableStore for Chunked<S> {
         self.0.clear()
     }
 
+    fn is_disk_full(&self) -> bool {
+        self.0.is_disk_full()
+    }
+
     fn flush(&mut self) -> Result<(), TableError> {
         self.0.flush()
     }

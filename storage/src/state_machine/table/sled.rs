@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::chunked::Chunked;
 use super::{Scan, TableEngine, TableError, TableStore, WriteBatch};
-use crate::disk::parent_dir;
+use crate::disk::{Disk as _, RealDisk, parent_dir};
 
 /// Size of sled's page cache. Only the checkpointer reads from sled; requests read from memory.
 const CACHE_BYTES: u64 = 2 << 20;
@@ -15,8 +15,14 @@ const CACHE_BYTES: u64 = 2 << 20;
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// The number of damaged directories to keep.
 const ASIDE_MAX: usize = 2;
-/// The free space that a starting node needs: two segments of the log.
-const START_BYTES_MIN: u64 = 32 << 20;
+/// The free space that is left to the log: two segments.
+const RESERVED_BYTES: u64 = 32 << 20;
+
+fn is_full(dir: &Path) -> bool {
+    RealDisk
+        .free_bytes(dir)
+        .is_some_and(|free| free < RESERVED_BYTES)
+}
 
 /// The checkpoint storage engine based on sled 0.34. sled does not sync the disk on a flush, and
 /// may panic on a damaged directory. Both are acceptable, because a checkpoint can be rebuilt.
@@ -39,11 +45,7 @@ impl SledTables {
     /// disk are free. The caller must have locked the data directory. Blocks. Fails on an I/O error.
     pub fn discard_if_full(dir: &Path) -> io::Result<()> {
         let parent = parent_dir(dir);
-        // Some file systems report no sizes.
-        let is_full = rustix::fs::statvfs(parent).is_ok_and(|disk| {
-            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < START_BYTES_MIN
-        });
-        if !is_full {
+        if !is_full(parent) {
             return Ok(());
         }
         for entry in std::fs::read_dir(parent)? {
@@ -179,6 +181,10 @@ impl TableStore for SledTable {
 
     fn clear(&mut self) -> Result<(), TableError> {
         Ok(self.db().clear()?)
+    }
+
+    fn is_disk_full(&self) -> bool {
+        is_full(&self.dir)
     }
 
     fn flush(&mut self) -> Result<(), TableError> {

@@ -127,6 +127,34 @@ async fn a_truncation_is_on_disk_when_it_returns_even_across_segments() {
 }
 
 #[tokio::test]
+async fn only_the_victory_of_the_stored_candidate_waits_for_the_next_entry() {
+    for winner in [2, 3] {
+        let disk = SimDisk::default();
+        let stored = async || {
+            let mut log = open(&disk.fork().power_cut(1)).unwrap();
+            log.get_log_reader()
+                .await
+                .read_vote()
+                .await
+                .unwrap()
+                .unwrap()
+        };
+        let granted = Vote::new(1, 2);
+        let won = Vote::new_committed(1, winner);
+        let mut log = open(&disk).unwrap();
+        log.save_vote(&granted).await.unwrap();
+        log.save_vote(&won).await.unwrap();
+        assert_eq!(
+            log.get_log_reader().await.read_vote().await.unwrap(),
+            Some(won)
+        );
+        assert_eq!(stored().await, if winner == 2 { granted } else { won });
+        append_synced(&mut log, vec![entry(1, 0, 10)]).await;
+        assert_eq!(stored().await, won);
+    }
+}
+
+#[tokio::test]
 async fn a_vote_is_on_disk_when_it_returns() {
     let mut disk = SimDisk::default();
     for term in 1..20 {

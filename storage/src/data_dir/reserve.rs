@@ -1,0 +1,39 @@
+//! A file that holds some disk space, so that a node on a full disk can still record a peer's start.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::disk::{Disk, write_all_at};
+
+/// The space that one write of a small file gets, including the blocks of its directory.
+const STEP_BYTES: usize = 16 << 10;
+const RESERVE_BYTES: usize = 32 * STEP_BYTES;
+/// The reserve grows only while this much space is free.
+const FREE_BYTES_MIN: u64 = 4 << 20;
+
+/// As a temporary file of the log, it is deleted at each start, which also needs space.
+fn path(data_dir: &Path) -> PathBuf {
+    data_dir.join("log/reserve.tmp")
+}
+
+/// Brings the reserve to its full size, if the disk is known to have room.
+pub(super) fn fill(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    if disk.free_bytes(data_dir) < Some(FREE_BYTES_MIN) {
+        return Ok(());
+    }
+    let path = path(data_dir);
+    let file = disk.open(&path).or_else(|_| disk.create(&path))?;
+    if file.len()? < RESERVE_BYTES as u64 {
+        write_all_at(&*file, &vec![0xff; RESERVE_BYTES], 0)?;
+    }
+    Ok(())
+}
+
+/// Returns a part of the reserve to the file system. Fails if nothing is left.
+pub(super) fn release(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+    let file = disk.open(&path(data_dir))?;
+    let rest = file.len()?.checked_sub(STEP_BYTES as u64);
+    file.set_len(rest.ok_or(io::ErrorKind::StorageFull)?)?;
+    // A journalling file system reuses the blocks only after its next commit.
+    file.sync_data()
+}
