@@ -126,7 +126,12 @@ fn alerts_use_existing_metrics_and_have_a_runbook() {
     let alerts = read("deploy/observe/alerts.yaml");
     let names = ALL.iter().flat_map(|metric| {
         let name = shown(metric);
-        [format!("{name}_bucket"), name]
+        let suffixes: &[_] = if metric.kind == Kind::Histogram {
+            &["", "_bucket", "_sum", "_count"]
+        } else {
+            &[""]
+        };
+        suffixes.iter().map(move |suffix| format!("{name}{suffix}"))
     });
     let names: BTreeSet<_> = names.collect();
     let is_word = |char: char| char.is_ascii_alphanumeric() || char == '_';
