@@ -5,6 +5,7 @@ mod cluster;
 mod finding;
 mod machine;
 mod majority;
+mod progress;
 mod redis;
 
 use std::fmt::Write as _;
@@ -24,7 +25,7 @@ use crate::cli::status_connection::StatusConnection;
 ///
 /// Queries every node with the admin token or an API key, and compares the responses. On a node's
 /// machine, --config or the node's variables add checks of its settings, disk, resource limits
-/// and certificate. The only change made is a small temporary file in the data directory.
+/// and certificate. To prove that writes commit, each node writes one log entry that has no effect.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes (as for Nagios plugins):\n  0  all checks passed\n  1  warnings\n  2  errors, or invalid arguments"

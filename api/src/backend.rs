@@ -12,7 +12,7 @@ use evermind_lock::names::{IdentityId, Key};
 use evermind_lock::outcome::Decision;
 use evermind_lock::table::LockTable;
 use evermind_lock::view::{LocksPage, PageSize};
-use evermind_raft::api::{AcceptedAt, ClusterStatus, Consistency, NodeError};
+use evermind_raft::api::{AcceptedAt, ClusterStatus, Consistency, MemberState, NodeError};
 use evermind_raft::node::{Acquisition, EventPosition, LockEventLog, Node, NodeMetrics};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
@@ -94,8 +94,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// there is no leader, or if the transfer does not complete.
     fn hand_over(&self, to: Option<NodeId>) -> impl Future<Output = Result<(), NodeError>> + Send;
 
-    /// Probes a member, and returns `true` if it responds.
-    fn responds(&self, node: NodeId) -> impl Future<Output = bool> + Send;
+    /// Asks a member for the state in which it sees itself.
+    fn probe(&self, node: NodeId) -> impl Future<Output = MemberState> + Send;
 
     /// Streams a backup of the lock table. Fails if no leader confirms the read within 5 s.
     fn backup(&self) -> impl Future<Output = Result<BoxStream<'static, Bytes>, NodeError>> + Send;
@@ -256,8 +256,8 @@ impl Backend for Node {
         Node::hand_over(self, to).await
     }
 
-    async fn responds(&self, node: NodeId) -> bool {
-        Node::responds(self, node).await
+    async fn probe(&self, node: NodeId) -> MemberState {
+        Node::probe(self, node).await
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

@@ -27,6 +27,7 @@ mod messages;
 /// A stub of the sibling module that `messages.rs` uses.
 mod handler {
     pub(crate) struct HandlerError(pub(crate) String);
+    pub(crate) type HealthReport = u8;
 }
 
 use std::pin::pin;

@@ -47,6 +47,9 @@
 //! | `undelivered-grant-kept` | a client that disconnects just as it is granted the lock | W3 W4 |
 //! | `ends-late` | a lease or a window that ends on a quiet cluster | T1 T2 T3 |
 //! | `pre-vote-granted` | a node that does not hear its leader and is heard by others | an election without a reason |
+//! | `late-vote-dropped` | disks that stay slow, and an election | no leader |
+//! | `stuck-leader-stays` | a link of the leader that passes only small packets | no grants |
+//! | `heartbeats-mean-health` | a link of a follower that passes only small packets | a permitted stop halts the cluster |
 //! | `never-reattached` | a node that pauses for between 1.6 and 2.6 s while clients wait there | T3 |
 //! | `all-below-answered` | two operations of one node that reach the log in another order than they were sent | W4 |
 //! | `full-lease-reported` | an acquire that is repeated while its lease runs | M W3 |
@@ -181,6 +184,9 @@ mutants! {
     UndeliveredGrantKept = "undelivered-grant-kept": "a lock stays held although its client disconnected before receiving the grant";
     EndsLate = "ends-late": "leases expire and waits time out 700 ms late";
     PreVoteGranted = "pre-vote-granted": "a pre-vote is always granted";
+    LateVoteDropped = "late-vote-dropped": "a candidate waits only 150 ms for a vote, which the voter must first sync";
+    StuckLeaderStays = "stuck-leader-stays": "a leader whose heartbeats are answered stays although it commits nothing";
+    HeartbeatsMeanHealth = "heartbeats-mean-health": "a follower that answers heartbeats counts as healthy although it gets no entries";
     NeverReattached = "never-reattached": "a node that was wrongly considered dead never reconnects its waiting requests to their queues";
     AllBelowAnswered = "all-below-answered": "each command acknowledges all earlier operations of its node, even those still in flight";
     FullLeaseReported = "full-lease-reported": "an acquire response reports the requested lease instead of the remaining time";

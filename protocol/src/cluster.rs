@@ -74,6 +74,35 @@ string_enum! {
     }
 }
 
+string_enum! {
+    /// Whether the member is healthy, and if not, why.
+    MemberState {
+        /// The member is ready, responds to the leader, and has every entry that is older than 5 s.
+        Healthy = "healthy",
+        /// The member has not responded to the leader for 3 s, or did not answer a probe.
+        Unreachable = "unreachable",
+        /// A write to the member's disk has been pending for 3 s.
+        DiskStalled = "disk_stalled",
+        /// The member has no leader, or its leader commits nothing.
+        NoLeader = "no_leader",
+        /// The member is behind the leader's log.
+        Lagging = "lagging",
+        /// The member has not caught up since its start.
+        Starting = "starting",
+        /// The member has a leader, but its writes do not commit within 5 s.
+        WritesStalled = "writes_stalled",
+        /// The responding node is neither the leader nor this member, and did not probe it.
+        Unknown = "unknown",
+    }
+}
+
+impl MemberState {
+    /// Returns `true` if the member is known not to be healthy.
+    pub fn is_unhealthy(&self) -> bool {
+        !matches!(self, Self::Healthy | Self::Unknown) && !self.as_str().is_empty()
+    }
+}
+
 /// The cluster status as reported by one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ClusterStatus))]
@@ -142,8 +171,22 @@ pub struct ClusterInfo {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub disk_stalled: bool,
-    /// True if there is a leader, and every member is caught up and has its target role. Null if
-    /// another node is the leader, unless `probe=true` finds an unreachable member.
+    /// The median time in ms of the node's last five disk syncs.
+    #[serde(default)]
+    pub disk_sync_ms: u64,
+    /// The free space on the node's disk, in bytes. Null if it is unknown.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub disk_free_bytes: Option<u64>,
+    /// The median time in ms by which the node's timers were late in the last 13 s. It grows if the
+    /// node gets too little CPU time.
+    #[serde(default)]
+    pub scheduling_delay_ms: u64,
+    /// Set with `commit=true`: true if a write through this node was committed within 2.5 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = bool, required = false))]
+    pub committed: Option<bool>,
+    /// True if there is a leader, and every member is healthy and has its target role. Null if
+    /// another node is the leader, unless `probe=true` finds a member that is not healthy.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub healthy: Option<bool>,
     /// The number of additional voters that can fail before quorum is lost; 0 during a membership
@@ -228,6 +271,18 @@ pub struct MemberInfo {
     /// The member's replication lag in log entries. Null unless the responding node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub lag: Option<u64>,
+    /// The age in ms of the oldest entry that the member lacks. Null unless the responding node is
+    /// the leader.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub lag_ms: Option<u64>,
+    /// The 90th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
+    /// the responding node is the leader.
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub round_trip_ms: Option<u64>,
+    /// Whether the member is healthy.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = MemberState::schema, required = true))]
+    pub state: MemberState,
     /// The time since the member last responded to the leader, in ms. Null unless the responding
     /// node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]

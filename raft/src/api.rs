@@ -40,6 +40,26 @@ pub enum Role {
     Candidate,
 }
 
+/// Whether a member is healthy, and if not, why. A healthy member is ready, responds to the leader,
+/// and has stored every entry that is older than [`LAG_MAX`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum MemberState {
+    /// The member is healthy.
+    Healthy,
+    /// The member has not responded to the leader for [`SILENCE_MAX`].
+    Unreachable,
+    /// A write to the member's disk has been pending for 3 s.
+    DiskStalled,
+    /// The member has no leader, or its leader commits nothing.
+    NoLeader,
+    /// The member is behind the leader's log.
+    Lagging,
+    /// The member has not caught up since its start.
+    Starting,
+    /// The member has a leader, but its writes do not commit within [`LAG_MAX`].
+    WritesStalled,
+}
+
 /// The status of one member, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
@@ -66,6 +86,10 @@ pub struct MemberStatus {
     pub version: String,
     /// Replication lag in log entries. `None` unless this node is the leader.
     pub lag: Option<u64>,
+    /// The age of the oldest entry that the member lacks. `None` unless this node is the leader.
+    pub lag_time: Option<Duration>,
+    /// The member's health. `None` unless this node is the leader, or the member itself.
+    pub state: Option<MemberState>,
     /// Time since the member last responded to the leader. `None` unless this node is the leader.
     pub silence: Option<Duration>,
 }
@@ -110,8 +134,15 @@ pub struct ClusterStatus {
 
 /// A member that has not responded to the leader for this long counts as failed.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// A member whose replication lag exceeds this many log entries counts as failed.
-pub const LAG_MAX: u64 = 10_000;
+/// A member that lacks an entry of this age, or whose writes wait this long, counts as failed. An
+/// entry can wait for two syncs, so disks that need up to 2 s for one stay below this.
+pub const LAG_MAX: Duration = Duration::from_secs(5);
+
+impl MemberStatus {
+    fn is_healthy(&self) -> bool {
+        self.state == Some(MemberState::Healthy)
+    }
+}
 
 impl ClusterStatus {
     /// If `node` is joining as the only replacement for a departing voter, returns that voter's id:
@@ -133,13 +164,13 @@ impl ClusterStatus {
     /// `None` unless this node is the leader.
     pub fn failure_tolerance(&self) -> Option<u64> {
         let voters = || self.members.iter().filter(|member| member.voter);
-        let up = voters().filter(|voter| self.is_up(voter)).count();
+        let up = voters().filter(|voter| voter.is_healthy()).count();
         let spare = up.saturating_sub(voters().count() / 2 + 1);
         (self.leader == Some(self.id)).then_some(if self.joint { 0 } else { spare as u64 })
     }
 
     /// Returns `true` if there is a leader, no membership change is pending, and every member is
-    /// within [`SILENCE_MAX`] and [`LAG_MAX`]. `None` if another node is the leader.
+    /// [healthy](MemberState). `None` if another node is the leader.
     pub fn is_healthy(&self) -> Option<bool> {
         let is_well = |member: &MemberStatus| {
             let role = if member.voter {
@@ -147,16 +178,11 @@ impl ClusterStatus {
             } else {
                 WantedRole::Learner
             };
-            self.is_up(member) && member.wanted == Some(role)
+            member.is_healthy() && member.wanted == Some(role)
         };
         self.leader.map_or(Some(false), |leader| {
             (leader == self.id).then(|| !self.joint && self.members.iter().all(is_well))
         })
-    }
-
-    fn is_up(&self, member: &MemberStatus) -> bool {
-        let answers = member.silence.is_some_and(|silence| silence < SILENCE_MAX);
-        member.id == self.id || (answers && member.lag.is_some_and(|lag| lag <= LAG_MAX))
     }
 }
 

@@ -10,7 +10,7 @@
 //! | purpose | carries | order |
 //! | --- | --- | --- |
 //! | append | log entries, pipelined | one reply per request, in order |
-//! | control | heartbeats, votes, pre-votes, leader transfer, read index, the history of locks | matched by request id |
+//! | control | heartbeats, votes, pre-votes, leader transfer, read index, health reports, the history of locks | matched by request id |
 //! | forward | commands for the leader | in order |
 //! | snapshot | one snapshot, then it is closed | in order |
 //! | enrol | one survey, bootstrap or join request | |
@@ -51,7 +51,8 @@ pub use enrolment::messages::{EnrolReply, EnrolRequest, Succession, Survey, Surv
 pub(crate) use enrolment::survey::{SurveyError, Surveyed, survey, survey_all};
 pub(crate) use enrolment::{ask, serve_questions};
 pub use handler::{
-    AppendReplies, AppendRequests, ForwardReply, HandlerError, NotLeader, PeerHandler, SnapshotSink,
+    AppendReplies, AppendRequests, ForwardReply, HandlerError, HealthReport, NotLeader,
+    PeerHandler, SnapshotSink,
 };
 pub use inbound::{PeerServer, serve};
 pub use limits::*;

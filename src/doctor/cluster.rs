@@ -11,7 +11,7 @@ use evermind_raft::api::DATE_TOLERANCE_MS;
 use futures_util::future::join_all;
 
 use super::finding::{Finding, Severity};
-use super::majority;
+use super::{majority, progress};
 use crate::admin::cluster::mixture;
 use crate::admin::cluster::status::hold_off;
 use crate::admin::cluster::views::{self, View, query_all};
@@ -41,6 +41,8 @@ pub(super) async fn check(
         }
         Err(failure) => return vec![of_failure("connection", failure)],
     };
+    // First, so that an idle cluster has recent syncs to report.
+    let writes = progress::write_everywhere(&client, is_operator).await;
     let views = query_all(&client, is_operator).await;
     // The other checks would mix data from two clusters.
     if let Some(failure) = views::mixed(&views) {
@@ -49,10 +51,8 @@ pub(super) async fn check(
     let mut findings = Vec::new();
     findings.extend(other_cluster(&client, &views));
     findings.extend(majority::check(&views));
-    findings.extend(views::stalled(&views).into_iter().map(|message| {
-        let hint = "check the disk that holds the node's data directory, and whether its file system is frozen; the node recovers automatically when the stalled write completes";
-        Finding::error("disk", message, hint)
-    }));
+    findings.extend(progress::writes(&writes, &views));
+    findings.extend(progress::causes(&views));
     let known = views::known(&views);
     findings.extend(restoring(known.clone()));
     findings.extend(super::backups::check(known.clone()));

@@ -23,9 +23,9 @@ const WRITES_TIME: Duration = Duration::from_secs(3);
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Free space below which a node logs warnings.
-const LOW_BYTES: u64 = 1 << 30;
+pub(super) const LOW_BYTES: u64 = 1 << 30;
 /// Free space below which the next log segment may not fit.
-const FULL_BYTES: u64 = 32 << 20;
+pub(super) const FULL_BYTES: u64 = 32 << 20;
 
 /// A certificate that expires within this time triggers a warning.
 const EXPIRES_SOON: Duration = Duration::from_hours(14 * 24);

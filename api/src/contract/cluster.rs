@@ -1,5 +1,8 @@
 //! Converts the cluster status, membership changes and audit events to and from their JSON types.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use data_encoding::HEXLOWER;
 use evermind_lock::audit;
 use evermind_lock::command::{AuditId, NodeId};
@@ -9,9 +12,10 @@ use evermind_lock::member::Role;
 use evermind_lock::names::NodeName;
 use evermind_protocol::{
     AuditEvent, BackupStatus, Bootstrapped, ClusterIdentity, ClusterInfo, MemberInfo,
-    MemberRequest, NodeRole, PendingName, WantedRole,
+    MemberRequest, MemberState, NodeRole, PendingName, WantedRole,
 };
 use evermind_raft::api::{self as raft, ClusterStatus};
+use evermind_raft::node::NodeMetrics;
 use serde::{Deserialize, Deserializer};
 
 use super::dates;
@@ -55,6 +59,8 @@ pub(crate) fn wanted_role(role: Role) -> WantedRole {
 pub(crate) struct StatusQuery {
     #[serde(default)]
     pub(crate) probe: bool,
+    #[serde(default)]
+    pub(crate) commit: bool,
 }
 
 /// The query of a request to raise the cluster version.
@@ -150,10 +156,28 @@ pub(crate) fn label(status: &ClusterStatus, id: NodeId) -> String {
     named.label()
 }
 
+fn member_state(state: raft::MemberState) -> MemberState {
+    match state {
+        raft::MemberState::Healthy => MemberState::Healthy,
+        raft::MemberState::Unreachable => MemberState::Unreachable,
+        raft::MemberState::DiskStalled => MemberState::DiskStalled,
+        raft::MemberState::NoLeader => MemberState::NoLeader,
+        raft::MemberState::Lagging => MemberState::Lagging,
+        raft::MemberState::Starting => MemberState::Starting,
+        raft::MemberState::WritesStalled => MemberState::WritesStalled,
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 pub(crate) fn cluster_info(
     status: &ClusterStatus,
+    metrics: &NodeMetrics,
     cluster: [u8; 16],
     backups: BackupStatus,
+    disk_free_bytes: Option<u64>,
 ) -> ClusterInfo {
     let members = status.members.iter().map(|member| MemberInfo {
         id: member.id,
@@ -167,9 +191,10 @@ pub(crate) fn cluster_info(
         level: member.cluster_version,
         lag: member.lag,
         reachable: None,
-        silence_ms: member
-            .silence
-            .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+        silence_ms: member.silence.map(millis),
+        lag_ms: member.lag_time.map(millis),
+        round_trip_ms: metrics.round_trips.get(&member.id).copied().map(millis),
+        state: member.state.map_or(MemberState::Unknown, member_state),
     });
     ClusterInfo {
         id: status.id,
@@ -198,31 +223,36 @@ pub(crate) fn cluster_info(
         failure_tolerance: status.failure_tolerance(),
         timing: status.timing.to_owned(),
         disk_stalled: status.disk_stalled,
+        disk_sync_ms: millis(metrics.recent_sync),
+        disk_free_bytes,
+        scheduling_delay_ms: millis(metrics.scheduling_delay),
+        committed: None,
         backups: Some(backups),
         date_ms: status.date_ms,
-        hold_off_ms: u64::try_from(status.hold_off.as_millis()).unwrap_or(u64::MAX),
+        hold_off_ms: millis(status.hold_off),
     }
 }
 
-/// Adds the result of probing the members, of which `silent` did not respond.
-pub(crate) fn add_probes(info: &mut ClusterInfo, silent: &[NodeId]) {
-    let (mut voters, mut reachable_voters) = (0, 0);
+/// Adds the states that the members reported to a probe.
+pub(crate) fn add_probes(info: &mut ClusterInfo, states: &BTreeMap<NodeId, raft::MemberState>) {
+    let mut voters = 0;
+    let mut healthy_voters = 0;
     for member in &mut info.members {
-        let is_reachable = !silent.contains(&member.id);
-        member.reachable = Some(is_reachable);
+        let probed = states.get(&member.id).copied();
+        member.reachable = Some(probed != Some(raft::MemberState::Unreachable));
+        // A leader also knows about a lag that the member cannot see.
+        if let Some(probed) = probed.filter(|_| !member.state.is_unhealthy()) {
+            member.state = member_state(probed);
+        }
         voters += u64::from(member.voter);
-        reachable_voters += u64::from(member.voter && is_reachable);
-        if !is_reachable {
+        if member.state.is_unhealthy() {
             info.healthy = Some(false);
+        } else {
+            healthy_voters += u64::from(member.voter);
         }
     }
-    let spare = if info.joint {
-        0
-    } else {
-        u64::saturating_sub(reachable_voters, voters / 2 + 1)
-    };
-    // A leader also discounts the voters that lag.
-    info.failure_tolerance = Some(info.failure_tolerance.unwrap_or(spare).min(spare));
+    let spare = u64::saturating_sub(healthy_voters, voters / 2 + 1);
+    info.failure_tolerance = Some(if info.joint { 0 } else { spare });
 }
 
 pub(crate) fn audit_event((AuditId(id), event): &(AuditId, audit::AuditEvent)) -> AuditEvent {

@@ -30,6 +30,10 @@ impl Gauges {
         self.disk_free_bytes.store(bytes.max(1), Ordering::Relaxed);
     }
 
+    pub(crate) fn disk_free(&self) -> Option<u64> {
+        Some(self.disk_free_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
     /// Sets the expiry time of this node's TLS certificate.
     pub fn set_certificate_expiry(&self, expiry: SystemTime) {
         self.certificate_expiry_s

@@ -7,8 +7,9 @@ use super::page::Page;
 use super::process;
 use super::table::{
     ACCEPTED_RELEASES, APPLIED_INDEX, BUILD_INFO, DISK_STALLED, DISK_SYNC, FAILING_RULES,
-    FAILURE_TOLERANCE, GRANTS, HAS_LEADER, IS_LEADER, LAST_CONTACT, LEADER_CHANGES, LEASES,
-    LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, TERM, VOTERS, WAITERS,
+    FAILURE_TOLERANCE, GRANTS, HAS_LEADER, HEARTBEAT_INTERVAL, IS_LEADER, LAST_CONTACT,
+    LEADER_CHANGES, LEASES, LEASES_ENDED, LIMIT_USAGE, REPLICATION_LAG, REPLICATION_LAG_TIME,
+    ROUND_TRIP, SCHEDULING_DELAY, TERM, VOTERS, WAITERS, WRITES_STALLED,
 };
 use crate::backend::{Backend, Condition};
 use crate::request::state::AppState;
@@ -61,6 +62,15 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
         }
     }
     for member in &status.members {
+        if let Some(lag) = member.lag_time {
+            page.number(
+                REPLICATION_LAG_TIME,
+                &[&member.id.to_string()],
+                lag.as_secs_f64(),
+            );
+        }
+    }
+    for member in &status.members {
         if let Some(silence) = member.silence {
             let peer = member.id.to_string();
             page.number(LAST_CONTACT, &[&peer], silence.as_secs_f64());
@@ -70,6 +80,12 @@ fn write_cluster(page: &mut Page, status: &ClusterStatus, has_leader: bool) {
 
 fn write_node(page: &mut Page, node: NodeMetrics) {
     page.count(LEADER_CHANGES, &[], node.leader_changes);
+    for (peer, time) in &node.round_trips {
+        page.number(ROUND_TRIP, &[&peer.to_string()], time.as_secs_f64());
+    }
+    page.number(HEARTBEAT_INTERVAL, &[], node.heartbeat.as_secs_f64());
+    page.count(WRITES_STALLED, &[], node.writes_stalled.into());
+    page.number(SCHEDULING_DELAY, &[], node.scheduling_delay.as_secs_f64());
     page.count(GRANTS, &[], node.grants);
     page.count(LEASES_ENDED, &["released"], node.releases);
     page.count(LEASES_ENDED, &["expired"], node.expiries);

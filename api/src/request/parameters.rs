@@ -61,8 +61,12 @@ parameters! {
     Page = query("cursor", text("The `cursor` of the previous page.").min_length(Some(1))), limit();
     Limit = limit();
     Probe = query("probe", text(
-        "Probe every member, and report the result in `reachable`. Takes up to 2 s. The result is \
-        reused for 2 s.")
+        "Probe every member, and report the result in `reachable` and `state`. Takes up to 2 s. The \
+        result is reused for 2 s.")
+        .schema_type(Type::Boolean)),
+        query("commit", text(
+            "Write a log entry that has no effect, and report the result in `committed`. Takes up \
+            to 2.5 s. The result is reused for 2 s.")
         .schema_type(Type::Boolean));
     ForceUpgrade = query("force", text(
         "Proceed although a member is down. It can then return only with the new release.")

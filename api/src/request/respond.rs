@@ -9,7 +9,7 @@ use axum::body::Body;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
 use evermind_lock::table::LockTable;
 use evermind_protocol::Code;
-use evermind_raft::api::{Consistency, NodeError};
+use evermind_raft::api::{Consistency, MemberState, NodeError};
 use http::{HeaderValue, Response, StatusCode};
 
 use super::state::AppState;
@@ -47,17 +47,20 @@ pub(crate) fn check_ready<B: Backend>(state: &AppState<B>) -> Result<(), Problem
     if state.backend.is(Condition::Ready) {
         return Ok(());
     }
-    let status = state.backend.status();
-    if status.cluster.disk_stalled {
-        let detail = format!(
-            "this node is not ready: the disk of node {} is stalled",
-            status.cluster.id
-        );
-        return Err(Problem::new(Code::NotReady, detail));
-    }
+    let cluster = state.backend.status().cluster;
+    let own = cluster
+        .members
+        .iter()
+        .find(|member| member.id == cluster.id);
+    let why = match own.and_then(|own| own.state) {
+        Some(MemberState::DiskStalled) => &format!("the disk of node {} is stalled", cluster.id),
+        Some(MemberState::WritesStalled) => "it has a leader, but its writes do not commit",
+        Some(MemberState::Lagging) => "the leader's entries do not reach it in time",
+        _ => "it has no leader, or is still catching up with the log after its start",
+    };
     Err(Problem::new(
         Code::NotReady,
-        "this node is not ready: it has no leader, or is still catching up with the log after its start",
+        format!("this node is not ready: {why}"),
     ))
 }
 

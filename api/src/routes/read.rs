@@ -156,7 +156,8 @@ pub(crate) async fn locks<B: Backend>(
 
 /// Read the cluster status
 ///
-/// Returns this node's view of the cluster. It contacts other nodes only with `probe=true`.
+/// Returns this node's view of the cluster. It contacts other nodes only with `probe=true` or
+/// `commit=true`.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/cluster", operation_id = "getCluster", tag = "reads", params(param::Probe),
     responses((status = 200, description = "The cluster status",
@@ -172,16 +173,28 @@ pub(crate) async fn cluster<B: Backend>(
 }
 
 pub(super) async fn cluster_status<B: Backend>(
-    state: &AppState<B>,
+    state: &Arc<AppState<B>>,
     query: StatusQuery,
 ) -> Response<Body> {
-    let status = state.backend.status().cluster;
-    let mut info = cluster_info(&status, state.events.cluster_id, state.gauges.backups());
+    let mut committed = None;
+    if query.commit {
+        // In a task, so that a client cannot avoid the pause between writes by disconnecting.
+        let state = Arc::clone(state);
+        let probe = tokio::spawn(async move { state.probes.commits(&state.backend).await });
+        committed = probe.await.ok();
+    }
+    let status = state.backend.status();
+    let gauges = &state.gauges;
+    let mut info = cluster_info(
+        &status.cluster,
+        &status.metrics,
+        state.events.cluster_id,
+        gauges.backups(),
+        gauges.disk_free(),
+    );
+    info.committed = committed;
     if query.probe {
-        add_probes(
-            &mut info,
-            &state.probes.silent_members(&state.backend).await,
-        );
+        add_probes(&mut info, &state.probes.members(&state.backend).await);
     }
     json(&info)
 }
@@ -201,7 +214,8 @@ pub(crate) async fn livez() -> Response<Body> {
 /// Check that this node can serve requests
 ///
 /// A node is ready if it has a leader, has applied every log entry that was committed when it
-/// started, its disk is not stalled, and it votes, unless it is meant to be a learner.
+/// started, and votes, unless it is meant to be a learner. It is not ready while its disk is stalled,
+/// while it lags, or while writes do not commit.
 #[cfg_attr(test, utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "health",
     responses((status = 200, description = "The node is ready",

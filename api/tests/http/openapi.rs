@@ -190,6 +190,7 @@ async fn successful_responses_have_every_documented_property() {
             "ForceReleaseResponse",
         ),
         ("GET /v1/cluster", "", "ClusterStatus"),
+        ("GET /v1/cluster?commit=true", "", "ClusterStatus"),
         ("GET /v1/optimize", "", "RetryCosts"),
         ("GET /v1/stats/keys", "", "LockStatistics"),
         ("GET /v1/stats/arrivals?key=k", "", "Arrivals"),

@@ -22,6 +22,21 @@ impl Client {
         parse(self.get_once(endpoint, "/admin/cluster").await?)
     }
 
+    /// Makes one node write a log entry that has no effect, and returns its status with
+    /// [`ClusterInfo::committed`]. Takes up to 2.5 s. Set `is_operator` if the client has the admin
+    /// token. Fails without retrying if the node is unreachable or rejects the credential.
+    pub async fn probe_commit(
+        &self,
+        endpoint: &Endpoint,
+        is_operator: bool,
+    ) -> Result<Response<ClusterInfo>, Error> {
+        let scope = if is_operator { "admin" } else { "v1" };
+        parse(
+            self.get_once(endpoint, &format!("/{scope}/cluster?commit=true"))
+                .await?,
+        )
+    }
+
     /// Asks the empty node at `endpoint` to create a cluster, from a `backup` of up to 1 GiB if one
     /// is given. `members` are the peer addresses (`host:port`) of the initial members, including
     /// that node. The cluster grants no new locks for `hold_off_ms`, up to 24 h. A node that has a

@@ -17,7 +17,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(super) fn config(timing: Timing, entries_kept: u64) -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "evermind".to_owned(),
-        // `leader::heartbeats` sends the heartbeats. This value sets only their timeout: 3/4 of it.
+        // `leader::heartbeats` sends the heartbeats. This value sets only their timeout.
         heartbeat_interval: millis(timing.election_min).saturating_sub(1),
         enable_heartbeat: false,
         enable_tick: false,

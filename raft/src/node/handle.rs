@@ -10,7 +10,6 @@ mod status;
 mod transfer;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_admission::limits::LISTINGS;
@@ -33,7 +32,7 @@ use super::state::NodeState;
 use super::writes::acquisition::Acquisition;
 use super::writes::keep_alives::KeepAlives;
 use super::writes::write_limits::{WriteLimits, forcing_tenant};
-use crate::api::{Consistency, NodeError};
+use crate::api::{Consistency, MemberState, NodeError};
 use crate::peer::PeerClient;
 
 const DETACH_MAX: Duration = Duration::from_secs(1);
@@ -55,8 +54,6 @@ pub(super) struct Inner {
     pub(super) read_barrier: ReadBarrier,
     pub(super) keep_alives: KeepAlives,
     pub(super) write_limits: WriteLimits,
-    /// True once a linearizable read has succeeded since the start.
-    pub(super) is_caught_up: Arc<AtomicBool>,
     pub(super) timing: Timing,
     pub(super) executor: Arc<dyn BlockingExecutor>,
     pub(super) queued_listings: Pool,
@@ -209,12 +206,10 @@ impl Node {
     }
 
     /// Returns `true` if this node can serve clients: it has a leader, has applied everything that
-    /// was committed when it started, and its disk is not stalled.
+    /// was committed when it started, and neither its disk nor its writes are stalled.
     pub fn is_ready(&self) -> bool {
         let state = &self.inner.state;
-        !state.shutdown.has_begun()
-            && self.inner.is_caught_up.load(Ordering::Acquire)
-            && state.leadership.leader().leader(state.replica.id).is_some()
+        !state.shutdown.has_begun() && state.leadership.own_state() == MemberState::Healthy
     }
 
     /// Returns the cluster time (the replicated lease clock) of the last applied entry, in ms.

@@ -7,4 +7,5 @@ pub(super) mod leader_tasks;
 pub(super) mod leader_watch;
 pub(super) mod reachability;
 pub(super) mod rewind;
+pub(super) mod step_down;
 pub(super) mod transfer;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,7 +36,7 @@ use super::writes::writer::Forwarded;
 use crate::peer::auth::origin::is_plausible;
 use crate::peer::{
     AppendReplies, AppendRequests, Contact, EnrolReply, EnrolRequest, ForwardReply, HandlerError,
-    NotLeader, PeerEndpoint, PeerHandler, SnapshotSink, SnapshotSource,
+    HealthReport, NotLeader, PeerEndpoint, PeerHandler, SnapshotSink, SnapshotSource,
 };
 
 pub(crate) struct Handler {
@@ -174,6 +175,10 @@ impl PeerHandler for Handler {
             {
                 return Err(unable("the candidate accepts no connections"));
             }
+            // A new term would void the vote before its candidate has received it.
+            if self.state.leadership.is_saving_vote.load(Ordering::Relaxed) {
+                return Err(unable("a vote is being written"));
+            }
             let response = self.raft.pre_vote(request).await.map_err(unable);
             evermind_lock::mutant!(PreVoteGranted: let response = response.map(|response| VoteResponse { vote_granted: true, ..response }));
             response
@@ -186,6 +191,14 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<TransferLeaderResponse<TypeConfig>, HandlerError>> {
         Box::pin(async {
             self.check_term(request.from_leader())?;
+            if *request.to_node_id() == self.state.replica.id
+                && self.state.leadership.has_stepped_down_recently()
+            {
+                tracing::warn!(
+                    "declined the leadership, because this node recently committed nothing as the leader"
+                );
+                return Err(unable("this node has recently stepped down"));
+            }
             let handled = self.raft.handle_transfer_leader(request).await;
             handled.map_err(unable)
         })
@@ -238,8 +251,7 @@ impl PeerHandler for Handler {
 
     fn read_index(&self, from: NodeId) -> BoxFuture<'_, Result<LogId, NotLeader>> {
         Box::pin(async move {
-            // `Node::responds` takes any reply as evidence that this node can be part of a
-            // majority.
+            // `Reachability` takes a reply as evidence that this node can be part of a majority.
             let mut stalled = self.state.leadership.disk_stalled.subscribe();
             let _ = stalled.wait_for(|is_stalled| !is_stalled).await;
             let state = &self.state;
@@ -257,7 +269,13 @@ impl PeerHandler for Handler {
 
     fn hand_over(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(async move {
-            let transferred = transfer(&self.raft, &self.state.directory, to).await;
+            let transferred = transfer(
+                &self.raft,
+                &self.state.leadership,
+                &self.state.directory,
+                to,
+            )
+            .await;
             transferred.map_err(|why| {
                 tracing::warn!(%why, "leadership was not transferred");
                 self.not_leader()
@@ -266,7 +284,20 @@ impl PeerHandler for Handler {
     }
 
     fn synced(&self, from: NodeId, entry: LogIdRecord) {
-        self.histories.synced(from, entry);
+        let replica = &self.state.replica;
+        let applied = replica.applied_index();
+        let idle = replica.table.last_change()..=applied;
+        self.histories.synced(from, entry, &idle);
+    }
+
+    fn exchange_health(
+        &self,
+        from: NodeId,
+        theirs: HealthReport,
+    ) -> Result<HealthReport, HandlerError> {
+        let leadership = &self.state.leadership;
+        leadership.health.record(from, theirs);
+        Ok(leadership.report(&self.state.replica))
     }
 
     fn leader_preference(&self, from: NodeId, preference: u8) {

@@ -1,6 +1,7 @@
 //! Creates the shared parts of a node before consensus starts, and reports applied entries to them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use evermind_advice::SharedStatistics;
 use evermind_advice::history::{LogPoint, Moment};
@@ -126,6 +127,15 @@ impl Observer for NodeState {
         self.replica.members.send_if_modified(|changes| {
             std::mem::replace(changes, progress.member_changes) != progress.member_changes
         });
+        let operations = batch.iter().filter_map(|entry| entry.operation);
+        let own = operations
+            .filter(|id| (id.node, id.incarnation) == (self.replica.id, self.replica.incarnation));
+        if let Some(sequence) = own.map(|id| id.sequence).max() {
+            self.leadership
+                .health
+                .last_own_write
+                .fetch_max(sequence, Ordering::Relaxed);
+        }
         self.writer.applied(batch, events, applied_index(&progress));
         self.commit_notices
             .hurry(applied_index(&progress), |follower| {

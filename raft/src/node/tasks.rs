@@ -6,6 +6,7 @@ pub(super) mod checkpoints;
 pub(super) mod compaction;
 pub(super) mod disk_history;
 pub(super) mod disk_stall;
+pub(super) mod health;
 pub(super) mod history_repair;
 pub(super) mod log_failure;
 pub(super) mod members;

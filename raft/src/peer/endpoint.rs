@@ -4,6 +4,7 @@ pub(super) mod accepted;
 pub(super) mod address;
 pub(super) mod commit_notices;
 pub(super) mod config;
+mod links;
 pub(super) mod liveness;
 pub(super) mod stats;
 
@@ -17,6 +18,7 @@ use self::accepted::AcceptedConnections;
 use self::address::AddressBook;
 use self::commit_notices::CommitNotices;
 use self::config::PeerConfig;
+use self::links::Links;
 use self::liveness::{Liveness, LivenessRecorder};
 use self::stats::PeerStats;
 use super::auth::admission::Admission;
@@ -58,6 +60,7 @@ pub struct PeerEndpoint {
     pub(super) stats: PeerStats,
     pub(crate) commit_notices: Arc<CommitNotices>,
     pub(super) accepted: AcceptedConnections,
+    pub(crate) links: Links,
     liveness: Liveness,
 }
 
@@ -87,6 +90,7 @@ impl PeerEndpoint {
             stats: PeerStats::default(),
             commit_notices: Arc::default(),
             accepted: AcceptedConnections::default(),
+            links: Links::default(),
             liveness: Liveness::new(),
         }
     }
@@ -100,6 +104,7 @@ impl PeerEndpoint {
     pub(super) fn forget(&self, node: NodeId) {
         self.accepted.close(node);
         self.liveness.forget(node);
+        self.links.forget(node);
     }
 
     /// Returns the connection counters.
@@ -111,7 +116,7 @@ impl PeerEndpoint {
         self.liveness.recorder(node)
     }
 
-    pub(super) fn nonce(&self) -> [u8; 32] {
+    pub(crate) fn nonce(&self) -> [u8; 32] {
         let mut nonce = [0; 32];
         (self.nonces)(&mut nonce);
         nonce

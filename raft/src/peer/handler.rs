@@ -15,6 +15,7 @@ use openraft::raft::{
 
 use super::auth::identity::Contact;
 use super::enrolment::messages::{EnrolReply, EnrolRequest};
+use crate::api::MemberState;
 
 /// A stream of append requests from the leader, in order.
 pub type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
@@ -107,6 +108,15 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Called when `from` reports its leader priority, from 0 to 100.
     fn leader_preference(&self, _from: NodeId, _preference: u8) {}
 
+    /// Takes the state that `from` reports about itself, and returns this node's.
+    fn exchange_health(
+        &self,
+        _from: NodeId,
+        _theirs: HealthReport,
+    ) -> Result<HealthReport, HandlerError> {
+        Err(HandlerError("no health report".into()))
+    }
+
     /// Takes the coverage of a peer's history of locks, and returns this node's. Fails unless this
     /// node's history reaches `log_index` soon.
     fn compare_history(
@@ -126,6 +136,18 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn enrol(&self, _from: &Contact, _request: EnrolRequest) -> BoxFuture<'_, EnrolReply> {
         Box::pin(std::future::ready(EnrolReply::NotNow(String::new())))
     }
+}
+
+/// The state that a node reports about itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct HealthReport {
+    /// The node's start count, and a number that rises with each report. Reports travel on two
+    /// connections, so they can arrive out of order.
+    pub sequence: (u64, u64),
+    /// The node's state.
+    pub state: MemberState,
+    /// True if the node would decline a leadership transfer.
+    pub declines_leadership: bool,
 }
 
 /// The receiver of a snapshot. Dropping it before `finish` discards the snapshot.

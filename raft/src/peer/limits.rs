@@ -19,7 +19,7 @@ pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of unacknowledged snapshot chunks.
 pub const SNAPSHOT_CHUNKS_IN_FLIGHT_MAX: usize = 4;
 /// Maximum size of a chunk of the history of locks, in bytes. A heartbeat waits behind one at most.
-pub const HISTORY_CHUNK_BYTES_MAX: usize = 128 << 10;
+pub const HISTORY_CHUNK_BYTES_MAX: usize = 32 << 10;
 /// Maximum number of authenticated inbound connections.
 pub const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of unauthenticated inbound connections. At the limit, the oldest is evicted.

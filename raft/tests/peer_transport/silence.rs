@@ -38,7 +38,7 @@ struct Wire {
     slow: Arc<AtomicBool>,
 }
 
-struct Ends(mpsc::UnboundedReceiver<DuplexStream>);
+pub(crate) struct Ends(pub(crate) mpsc::UnboundedReceiver<DuplexStream>);
 
 impl Connect for Wire {
     fn connect(&self, _address: String) -> BoxFuture<'static, io::Result<PeerStream>> {

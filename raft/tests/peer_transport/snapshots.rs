@@ -1,16 +1,24 @@
 //! Snapshots.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use evermind_raft::peer::{
+    AddressBook, Connect, PeerClient, PeerEndpoint, PeerNetworkFactory, PeerStream, serve,
+};
 use evermind_storage::types::{SnapshotMeta, StoredMembership, TypeConfig, Vote};
 use openraft::alias::SnapshotOf;
+use openraft::base::BoxFuture;
 use openraft::error::{ReplicationClosed, StreamingError};
-use openraft::network::{RPCOption, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2};
 use openraft::{Membership, Snapshot};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, duplex, split};
+use tokio::sync::mpsc;
 
-use crate::support::{Bytewise, log_id, pair, until};
+use crate::silence::Ends;
+use crate::support::{Bytewise, FakeAdmission, FakeNode, Shared, identity, log_id, pair, until};
 
 fn snapshot(bytes: usize) -> SnapshotOf<TypeConfig, Bytewise> {
     let pattern = (0..bytes).map(|n| u8::try_from((n * 31 + n / 251) % 256).unwrap());
@@ -32,6 +40,60 @@ fn option() -> RPCOption {
 
 fn never() -> impl Future<Output = ReplicationClosed> {
     std::future::pending()
+}
+
+/// A link in memory that carries 1 Mbit/s towards the acceptor.
+struct SlowLink(mpsc::UnboundedSender<DuplexStream>);
+
+impl Connect for SlowLink {
+    fn connect(&self, _address: String) -> BoxFuture<'static, io::Result<PeerStream>> {
+        let (dialer, near) = duplex(64 << 10);
+        let (far, acceptor) = duplex(64 << 10);
+        let (mut near_reader, mut near_writer) = split(near);
+        let (mut far_reader, mut far_writer) = split(far);
+        tokio::spawn(async move { copy(&mut far_reader, &mut near_writer).await });
+        tokio::spawn(async move {
+            let mut packet = [0; 1_250];
+            while let Ok(bytes @ 1..) = near_reader.read(&mut packet).await
+                && far_writer.write_all(&packet[..bytes]).await.is_ok()
+            {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        });
+        self.0.send(acceptor).unwrap();
+        Box::pin(async { Ok(Box::new(dialer) as PeerStream) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_may_take_longer_than_the_timeout_for_a_silent_peer() {
+    let book = AddressBook::new([(1, "one".into()), (2, "two".into())]);
+    let endpoint = |node| {
+        PeerEndpoint::new(
+            identity(node),
+            book.clone(),
+            Arc::new(FakeAdmission::default()),
+        )
+    };
+    let (link, ends) = mpsc::unbounded_channel();
+    let node = Arc::new(FakeNode::new());
+    let _server = serve(
+        Arc::new(endpoint(2)),
+        Ends(ends),
+        Arc::new(Shared(node.clone())),
+    );
+    let mut one = endpoint(1);
+    one.connector = Arc::new(SlowLink(link));
+    let mut factory = PeerNetworkFactory::new(PeerClient::new(Arc::new(one)));
+    let mut network = factory.new_client(2, &openraft::EmptyNode {}).await;
+    let sent = network.full_snapshot(
+        Vote::new_committed(3, 1),
+        snapshot(2 << 20),
+        never(),
+        option(),
+    );
+    sent.await.unwrap();
+    assert_eq!(node.snapshot.lock().unwrap().len(), 2 << 20);
 }
 
 #[tokio::test]

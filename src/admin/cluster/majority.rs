@@ -12,6 +12,7 @@ pub(super) type Nodes = BTreeSet<u64>;
 /// The leader's status, and the members that are up.
 pub(super) struct Liveness<'a> {
     pub(super) cluster: &'a ClusterInfo,
+    views: &'a [View],
     up: Nodes,
 }
 
@@ -21,14 +22,14 @@ impl<'a> Liveness<'a> {
     pub(super) fn of(views: &'a [View], began: Moment) -> Result<Self, String> {
         let leader = views::of_leader(views).ok_or_else(|| views::why_no_leader(views))?;
         let cluster = &leader.value;
-        let is_stalled = |id| views::known(views).any(|info| info.id == id && info.disk_stalled);
         let is_up = |member: &&MemberInfo| {
             let responds = member.id == cluster.id || follows(member, leader.sent.since(began));
-            responds && !is_stalled(member.id)
+            responds && views::unhealthy_state(views, member.id).is_none()
         };
         let up = cluster.members.iter().filter(is_up).map(|member| member.id);
         Ok(Self {
             cluster,
+            views,
             up: up.collect(),
         })
     }
@@ -67,7 +68,9 @@ impl<'a> Liveness<'a> {
         let down = voters
             .difference(&self.up)
             .filter(|id| !stopped.contains(id));
-        let down: Vec<_> = down.map(|id| self.cluster.label_of(*id)).collect();
+        let down: Vec<_> = down
+            .map(|id| self.cluster.label_of(*id) + &views::cause(self.views, *id))
+            .collect();
         let cause = if down.is_empty() {
             String::new()
         } else {
@@ -92,7 +95,7 @@ impl<'a> Liveness<'a> {
 mod tests {
     use std::time::Duration;
 
-    use evermind_client::{NodeRole, Response};
+    use evermind_client::{MemberState, NodeRole, Response};
 
     use super::*;
 
@@ -189,9 +192,14 @@ mod tests {
         let began = Moment::now();
         let mut views = [view("vvv", &[], began), view("vvv", &[], began)];
         let follower = &mut views[1].1.as_mut().unwrap().value;
-        (follower.id, follower.role, follower.disk_stalled) = (2, NodeRole::Follower, true);
+        follower.id = 2;
+        follower.role = NodeRole::Follower;
+        follower.members[1].state = MemberState::DiskStalled;
         let why = Liveness::of(&views, began).unwrap().check_without_any();
-        assert!(why.unwrap_err().ends_with("down or lagging: node 2"));
+        assert!(
+            why.unwrap_err()
+                .ends_with("down or lagging: node 2 (disk stalled)")
+        );
         assert!(Liveness::of(&views[1..], began).is_err());
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use evermind_client::MemberInfo;
-use evermind_raft::api::{LAG_MAX, SILENCE_MAX};
+use evermind_raft::api::LAG_MAX;
 
 use super::views::{self, View};
 
@@ -13,12 +13,13 @@ pub(crate) const UNKNOWN: &str = "cannot determine which nodes are up: the leade
 pub(crate) const LIST_ALL: &str =
     "list every node in --url, or a load balancer that can reach the leader";
 
-/// Returns `true` if `member` has responded to the leader within `time` (capped at `SILENCE_MAX`),
-/// and is at most `LAG_MAX` log entries behind.
+/// Returns `true` if the leader calls `member` healthy, has heard from it within `time`, and has
+/// replicated to it every entry that is older than `time`.
 pub(super) fn follows(member: &MemberInfo, time: Duration) -> bool {
-    let silence = member.silence_ms.map(Duration::from_millis);
-    silence.is_some_and(|silence| silence < time.min(SILENCE_MAX))
-        && member.lag.is_some_and(|lag| lag <= LAG_MAX)
+    let is_recent = |ms| Duration::from_millis(ms) < time;
+    !member.state.is_unhealthy()
+        && member.silence_ms.is_some_and(is_recent)
+        && member.lag_ms.is_none_or(is_recent)
 }
 
 /// The state of the quorum, as reported by the queried nodes.
@@ -75,7 +76,8 @@ impl Quorum {
         } else {
             let leader = &views::of_leader(views)?.value;
             let up = leader.members.iter();
-            let up = up.filter(|m| m.id == leader.id || follows(m, SILENCE_MAX));
+            let up = up
+                .filter(|m| !m.state.is_unhealthy() && (m.id == leader.id || follows(m, LAG_MAX)));
             up.map(|m| m.id).filter(|id| voters.contains(id)).collect()
         };
         Some(Self {
@@ -112,7 +114,7 @@ fn silent(views: &[View], advertised: &BTreeSet<String>) -> usize {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
-    use evermind_client::{ClusterInfo, Endpoint, Error, Moment, NodeRole, Response};
+    use evermind_client::{ClusterInfo, Endpoint, Error, MemberState, Moment, NodeRole, Response};
 
     use super::*;
 
@@ -168,6 +170,7 @@ mod tests {
     fn a_voter_with_a_stalled_disk_is_missing() {
         let mut views: Vec<View> = (1..=3).map(|id| view(id, Some(1))).collect();
         views[1].1.as_mut().unwrap().value.disk_stalled = true;
+        views[1].1.as_mut().unwrap().value.members[1].state = MemberState::DiskStalled;
         assert_eq!(Quorum::of(&views).unwrap().missing, [2]);
         assert_eq!(views::stalled(&views), ["the disk of node 2 is stalled"]);
     }
@@ -185,7 +188,18 @@ mod tests {
             Quorum::of(&views).unwrap().missing
         };
         assert!(missing(|_, _| {}).is_empty());
-        assert_eq!(missing(|l, _| l.members[2].silence_ms = Some(5_000)), [3]);
+        assert_eq!(
+            missing(|l, _| l.members[2].state = MemberState::Unreachable),
+            [3]
+        );
+        assert_eq!(
+            missing(|l, _| l.members[2].state = MemberState::Lagging),
+            [3]
+        );
+        assert_eq!(
+            missing(|_, third| third.members[2].state = MemberState::WritesStalled),
+            [3]
+        );
         assert_eq!(missing(|_, third| third.term = 0), [3]);
     }
 
@@ -194,18 +208,19 @@ mod tests {
         let follower = || view(2, Some(1));
         assert_eq!(Quorum::of(&[follower()]), None);
         assert_eq!(Quorum::of(&[follower(), follower(), follower()]), None);
-        let missing = |silence_ms, lag| {
+        let missing = |silence_ms, state| {
             let mut view = view(1, Some(1));
             let leader = &mut view.1.as_mut().unwrap().value;
             leader.role = NodeRole::Leader;
             (leader.members[1].silence_ms, leader.members[1].lag) = (Some(50), Some(0));
-            (leader.members[2].silence_ms, leader.members[2].lag) = (silence_ms, Some(lag));
+            leader.members[2].silence_ms = silence_ms;
+            leader.members[2].state = state;
             Quorum::of(&[view]).unwrap().missing
         };
-        assert!(missing(Some(50), 0).is_empty());
-        assert_eq!(missing(Some(3_000), 0), [3]);
-        assert_eq!(missing(None, 0), [3]);
-        assert_eq!(missing(Some(50), LAG_MAX + 1), [3]);
+        assert!(missing(Some(50), MemberState::Healthy).is_empty());
+        assert_eq!(missing(Some(3_000), MemberState::Unreachable), [3]);
+        assert_eq!(missing(None, MemberState::Unreachable), [3]);
+        assert_eq!(missing(Some(50), MemberState::Lagging), [3]);
     }
 
     #[test]

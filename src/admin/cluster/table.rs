@@ -1,7 +1,7 @@
 //! The table of members that `evermind cluster` prints, and its summary.
 
-use evermind_client::{ClusterInfo, MemberInfo, WantedRole};
-use evermind_raft::api::SILENCE_MAX;
+use evermind_client::{ClusterInfo, MemberInfo, MemberState, WantedRole};
+use evermind_raft::api::LAG_MAX;
 
 use super::mixture;
 use super::quorum::{Quorum, follows};
@@ -99,21 +99,16 @@ fn role(member: &MemberInfo, cluster: &ClusterInfo) -> &'static str {
 /// Describes a member by its own response, or else by the responses of the others.
 fn state(member: &MemberInfo, views: &[View], quorum: Option<&Quorum>) -> &'static str {
     let own = views::known(views).find(|info| info.id == member.id);
-    let leader = views::of_leader(views).map(|response| &response.value);
-    let is_heard = member
-        .silence_ms
-        .is_some_and(|ms| u128::from(ms) < SILENCE_MAX.as_millis());
-    let is_lagging = is_heard && !follows(member, SILENCE_MAX);
     let is_missing = quorum.is_some_and(|quorum| quorum.missing.contains(&member.id));
-    match own {
-        Some(own) if own.disk_stalled => "disk stalled",
-        Some(own) if own.leader.is_none() => "no leader",
-        Some(own) if views::followed(views, own).is_none() => "down",
-        _ if is_lagging => "lagging",
-        Some(_) => UP,
-        None if is_missing => "down",
-        None if leader.is_none() => "unknown",
-        None if is_heard => UP,
-        None => "down",
+    match (views::unhealthy_state(views, member.id), own) {
+        (Some(MemberState::DiskStalled), _) => "disk stalled",
+        (Some(MemberState::WritesStalled), _) => "writes stalled",
+        (Some(MemberState::NoLeader), _) => "no leader",
+        (Some(MemberState::Lagging), _) => "lagging",
+        (Some(MemberState::Starting), _) => "starting",
+        (None, Some(own)) if views::followed(views, own).is_some() => UP,
+        (None, None) if !is_missing && views::of_leader(views).is_none() => "unknown",
+        (None, None) if !is_missing && follows(member, LAG_MAX) => UP,
+        _ => "down",
     }
 }

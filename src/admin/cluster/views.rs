@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use evermind_client::{Client, ClusterInfo, Endpoint, Error, MemberInfo, NodeRole, Response};
+use evermind_client::{
+    Client, ClusterInfo, Endpoint, Error, MemberInfo, MemberState, NodeRole, Response,
+};
 use evermind_process::exit::{Failure, UNAVAILABLE};
-use evermind_raft::api::SILENCE_MAX;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
@@ -92,7 +93,7 @@ pub(crate) fn of_leader(views: &[View]) -> Option<&Response<ClusterInfo>> {
 }
 
 /// Returns the leader's status, or else the most recent one. Only the leader reports lag.
-pub(super) fn best(views: &[View]) -> Option<&ClusterInfo> {
+pub(crate) fn best(views: &[View]) -> Option<&ClusterInfo> {
     let leader = of_leader(views).map(|response| &response.value);
     leader.or_else(|| known(views).max_by_key(|info| info.applied_index))
 }
@@ -100,16 +101,28 @@ pub(super) fn best(views: &[View]) -> Option<&ClusterInfo> {
 /// Returns the leader that the node of `own` follows. A node that its peers refuse, or that cannot
 /// respond to them, may still report its last leader, so the other responses must confirm it.
 pub(super) fn followed(views: &[View], own: &ClusterInfo) -> Option<u64> {
-    let is_cut_off = of_leader(views).is_some_and(|Response { value: leader, .. }| {
-        let member = leader.members.iter().find(|member| member.id == own.id);
-        match member.and_then(|member| member.silence_ms) {
-            Some(ms) => own.id != leader.id && Duration::from_millis(ms) >= SILENCE_MAX,
-            None => own.term < leader.term,
-        }
-    });
-    // A node with a stalled disk may still get heartbeats, but cannot append entries.
-    let is_up = !is_cut_off && !own.disk_stalled;
-    own.leader.filter(|_| is_up)
+    let is_outdated = of_leader(views).is_some_and(|leader| own.term < leader.value.term);
+    own.leader
+        .filter(|_| !is_outdated && unhealthy_state(views, own.id).is_none())
+}
+
+/// Returns the state of the member `id` if it is not healthy according to itself or to the leader.
+pub(crate) fn unhealthy_state(views: &[View], id: u64) -> Option<&MemberState> {
+    let own = known(views).filter(|info| info.id == id);
+    let leader = of_leader(views).map(|response| &response.value);
+    let reports = own.chain(leader).flat_map(|info| &info.members);
+    let mut states = reports
+        .filter(|member| member.id == id)
+        .map(|member| &member.state);
+    states.find(|state| state.is_unhealthy())
+}
+
+/// Returns a suffix for a message, such as ` (disk stalled)`, if the member `id` runs but is not healthy.
+pub(super) fn cause(views: &[View], id: u64) -> String {
+    let state = unhealthy_state(views, id).filter(|state| **state != MemberState::Unreachable);
+    state.map_or_else(String::new, |state| {
+        format!(" ({})", state.as_str().replace('_', " "))
+    })
 }
 
 /// Returns `member` as it describes itself, if it has responded. The record of the other nodes is

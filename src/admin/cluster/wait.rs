@@ -96,8 +96,9 @@ impl Goal<'_> {
         let quorum = Quorum::of(views);
         if let Some(id) = quorum.as_ref().and_then(|quorum| quorum.missing.first()) {
             return Err(Pending::change(format!(
-                "{} is a voter and is not up",
-                info.label_of(*id)
+                "{} is a voter and is not up{}",
+                info.label_of(*id),
+                views::cause(views, *id)
             )));
         }
         if matches!(self, Self::AllUp) {

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::NodeId;
 use evermind_protocol::Code;
-use evermind_raft::api::ClusterStatus;
+use evermind_raft::api::{ClusterStatus, MemberState};
 use futures_util::future::join_all;
 
 use crate::backend::Backend;
@@ -28,7 +28,11 @@ pub(super) async fn check_majority_without<B: Backend>(
     let others = status.members.iter();
     let others = others.filter(|member| member.voter && !nodes.contains(&member.id));
     let probes = others.map(|other| async move {
-        let is_up = backend.responds(other.id).await;
+        // A member that waits for a leader can still vote and store entries.
+        let is_up = matches!(
+            backend.probe(other.id).await,
+            MemberState::Healthy | MemberState::Starting | MemberState::NoLeader
+        );
         (!is_up).then(|| label(status, other.id))
     });
     let probes = join_all(probes).await;
@@ -40,7 +44,7 @@ pub(super) async fn check_majority_without<B: Backend>(
     let nodes: Vec<_> = nodes.iter().map(|node| label(status, *node)).collect();
     let (nodes, down) = (nodes.join(" and "), down.join(" and "));
     let detail = format!(
-        "without {nodes} the other voters would have no majority: no response from {down}. Start or remove {down} first, or force the change"
+        "without {nodes} the other voters would have no majority: no response from {down}, or no progress (`evermind doctor` names the cause). Repair or remove {down} first, or force the change"
     );
     Err(Problem::new(Code::ClusterConflict, detail))
 }
@@ -52,7 +56,7 @@ pub(super) async fn check_all_respond<B: Backend>(
     status: &ClusterStatus,
 ) -> Result<(), Problem> {
     let probes = status.members.iter().map(|member| async move {
-        let is_up = backend.responds(member.id).await;
+        let is_up = backend.probe(member.id).await != MemberState::Unreachable;
         (!is_up).then(|| label(status, member.id))
     });
     let down: Vec<_> = join_all(probes).await.into_iter().flatten().collect();

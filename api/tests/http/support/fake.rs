@@ -20,7 +20,7 @@ use evermind_lock::outcome::{Decision, Granted, Outcome};
 use evermind_lock::table::{EntryContext, LockTable};
 use evermind_lock::view::{LocksPage, PageSize};
 use evermind_raft::api::{
-    AcceptedAt, ClusterStatus, Consistency, MemberStatus, NodeError, Role, WantedRole,
+    AcceptedAt, ClusterStatus, Consistency, MemberState, MemberStatus, NodeError, Role, WantedRole,
 };
 use evermind_raft::node::{EventPosition, LockEventLog, NodeMetrics};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -341,6 +341,8 @@ impl Backend for Fake {
                 replaces: None,
                 cluster_version: 1,
                 lag: None,
+                lag_time: None,
+                state: Some(MemberState::Healthy),
                 silence: None,
             }],
             applied_index: 9,
@@ -378,8 +380,12 @@ impl Backend for Fake {
         self.check_available()
     }
 
-    async fn responds(&self, node: NodeId) -> bool {
-        node == 1 && !self.state.borrow().are_members_silent
+    async fn probe(&self, node: NodeId) -> MemberState {
+        if node == 1 && !self.state.borrow().are_members_silent {
+            MemberState::Healthy
+        } else {
+            MemberState::Unreachable
+        }
     }
 
     async fn backup(&self) -> Result<BoxStream<'static, Bytes>, NodeError> {

@@ -11,14 +11,21 @@ import { Table } from '../../ui/table.js';
 /** @typedef {Schemas['ClusterStatus']} Cluster */
 /** @typedef {Schemas['Member']} Member */
 
-/** A member that has been silent for this long counts as down. */
-const SILENCE_MS = 3000;
+/** The label of each state in which a member is not healthy. @type {Partial<Record<Member['state'], string>>} */
+const PROBLEMS = {
+  unreachable: 'Unreachable',
+  disk_stalled: 'Disk stalled',
+  writes_stalled: 'Writes stalled',
+  no_leader: 'No leader',
+  lagging: 'Lagging',
+  starting: 'Starting',
+};
 
 /** @param {Member} member */
 const nameOf = ({ name, id }) => name || `node-${id}`;
 
-/** @param {Member} member @param {number | null} [leader] */
-const isDown = ({ id, reachable, silenceMs }, leader) => reachable === false || (id !== leader && (silenceMs ?? 0) >= SILENCE_MS);
+/** @param {Member} member */
+const isDown = ({ state }) => state in PROBLEMS;
 
 /** @param {Cluster} cluster @returns {[Tone, string, string]} */
 function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled, members }) {
@@ -26,8 +33,10 @@ function health({ id, leader, healthy, failureTolerance, holdOffMs, diskStalled,
   if (diskStalled) return ['danger', 'Disk stalled', `On node ${id}`];
   if (holdOffMs > 0) return ['warn', 'Holding off', `No grants for ${duration(holdOffMs)}`];
   const spare = failureTolerance ? `Tolerates ${plural(failureTolerance, 'failure')}` : 'Tolerates no failure';
-  const down = members.filter((member) => isDown(member, leader)).length;
-  if (down > 0) return ['warn', 'Degraded', `${plural(down, 'node')} unreachable. ${spare}`];
+  const down = members.filter(isDown);
+  const word = down.every(({ state }) => state === 'unreachable') ? 'unreachable' : 'not healthy';
+  if (down.some((member) => member.id === leader && member.state === 'writes_stalled')) return ['danger', 'Writes stalled', 'Locks cannot be granted'];
+  if (down.length > 0) return ['warn', 'Degraded', `${plural(down.length, 'node')} ${word}. ${spare}`];
   if (healthy === null && !members.every(({ reachable }) => reachable)) return ['neutral', 'Unknown', 'Only the leader can tell'];
   // Only the leader knows whether the members are caught up.
   if (healthy === null) return ['ok', 'Available', `All ${members.length} nodes respond`];
@@ -44,7 +53,7 @@ export function Health({ cluster, isReachable }) {
 /** @param {Member} member @param {Cluster} cluster */
 function role(member, { leader }) {
   const { id, voter, wanted } = member;
-  if (isDown(member, leader)) return html`<${Badge} tone="danger">Unreachable<//>`;
+  if (isDown(member)) return html`<${Badge} tone="danger">${PROBLEMS[member.state]}<//>`;
   if (id === leader) return html`<${Badge} tone="ok">Leader<//>`;
   if (wanted === 'leaving') return html`<${Badge} tone="warn">Leaving<//>`;
   if (!voter && wanted === 'voter') return html`<${Badge} tone="warn">Joining<//>`;

@@ -1,7 +1,10 @@
 //! The metrics of a node.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use evermind_lock::command::NodeId;
 use evermind_lock::limits::{
     API_KEYS_MAX, CLIENTS_MAX, IDEMPOTENCY_KEYS_MAX, LOCKS_MAX, SESSIONS_MAX,
 };
@@ -29,6 +32,17 @@ pub struct NodeMetrics {
     pub leader_changes: u64,
     /// Latency histogram of this process's `fdatasync` calls.
     pub syncs: Distribution,
+    /// The median latency of the last five `fdatasync` calls.
+    pub recent_sync: Duration,
+    /// The median time by which this process's timers were late in the last 13 s.
+    pub scheduling_delay: Duration,
+    /// For each peer, the 90th percentile of the round-trip times of the last 128 heartbeats. Empty
+    /// unless this node is the leader.
+    pub round_trips: BTreeMap<NodeId, Duration>,
+    /// The time between two heartbeats.
+    pub heartbeat: Duration,
+    /// True if this node's writes do not commit within 5 s with a leader.
+    pub writes_stalled: bool,
     /// Current number of leases in the lock table.
     pub leases: usize,
     /// Current number of requests waiting for a lock.
@@ -43,6 +57,13 @@ impl Node {
         let state = &self.inner.state;
         let counted = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &state.counters;
+        let health = &state.leadership.health;
+        let endpoint = self.inner.peers.endpoint();
+        let is_leader = self.leader() == Some(self.id());
+        let peers = endpoint.addresses.nodes().into_iter().filter(|_| is_leader);
+        let round_trips = peers
+            .filter_map(|node| Some((node, endpoint.links.round_trip(node)?)))
+            .collect();
         self.read_local(|table| NodeMetrics {
             grants: counted(&counters.grants),
             releases: counted(&counters.releases),
@@ -51,6 +72,11 @@ impl Node {
             forced_releases: counted(&counters.forced_releases),
             leader_changes: counted(&state.leadership.changes),
             syncs: disk::sync_times().read(),
+            recent_sync: disk::recent_sync_time(),
+            scheduling_delay: health.scheduling_delays.lock().percentile(50),
+            round_trips,
+            heartbeat: self.inner.timing.heartbeat,
+            writes_stalled: health.writes_stalled.load(Ordering::Relaxed),
             leases: table.live_leases(),
             waiters: table.waiting(),
             limits: limits(table),

@@ -10,7 +10,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Node;
-use crate::api::{ClusterStatus, MemberStatus, Role, WantedRole};
+use crate::api::{ClusterStatus, MemberState, MemberStatus, Role, WantedRole};
 use crate::node::membership::members;
 use crate::node::shared::LeaderHint;
 use crate::peer::ReadIndexError;
@@ -71,14 +71,22 @@ impl Node {
         self.inner.state.replica.applied_index()
     }
 
-    /// Probes a member. Returns `true` if it replies to a `ReadIndex` request before the timeout.
-    pub async fn responds(&self, node: NodeId) -> bool {
+    /// Asks a member for the state in which it sees itself. Takes up to 2 s with LAN timing.
+    pub async fn probe(&self, node: NodeId) -> MemberState {
+        let state = &self.inner.state;
+        let own = state.leadership.report(&state.replica);
+        if node == self.id() {
+            return own.state;
+        }
+        if state.directory.reports_health(node) {
+            let theirs = self.inner.peers.exchange_health(node, own).await;
+            return theirs.map_or(MemberState::Unreachable, |theirs| theirs.state);
+        }
         // Every version replies to this call, whatever its role, and it changes nothing.
-        node == self.id()
-            || !matches!(
-                self.inner.peers.read_index(node).await,
-                Err(ReadIndexError::Unreachable(_))
-            )
+        match self.inner.peers.read_index(node).await {
+            Err(ReadIndexError::Unreachable(_)) => MemberState::Unreachable,
+            _ => MemberState::Healthy,
+        }
     }
 
     /// Returns the cluster status as seen by this node. Makes no network request.
@@ -89,11 +97,12 @@ impl Node {
         let (server_state, term, membership, followed) = {
             let now = metrics.borrow_watched();
             let membership = Arc::clone(&now.membership_config);
-            let followed = members::followed(&now);
+            let followed = members::followed(&now, &state.leadership);
             (now.state, now.current_term, membership, followed)
         };
         let voters: Vec<_> = membership.membership().voter_ids().collect();
         let disk_stalled = state.leadership.is_disk_stalled();
+        let own_state = state.leadership.own_state();
         let role = match server_state {
             // This node has stepped down, but openraft reports that only after a disk write.
             ServerState::Leader if disk_stalled && voters.len() > 1 => Role::Follower,
@@ -128,6 +137,10 @@ impl Node {
                     region: info.region,
                     version: info.version,
                     lag: followed.map(|followed| followed.lag),
+                    lag_time: followed.map(|followed| followed.lag_time),
+                    state: followed
+                        .map(members::Followed::state)
+                        .or((id == self.id()).then_some(own_state)),
                     silence: followed.and_then(|followed| followed.silence),
                 }
             });

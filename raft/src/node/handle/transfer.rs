@@ -17,7 +17,14 @@ impl Node {
     /// If this node is the leader, transfers leadership to the voter with the longest log (voters
     /// with leader priority 0 come last). Waits up to 3 s for the election; a failure is logged.
     pub async fn transfer_leadership(&self) {
-        if let Err(why) = transfer(&self.inner.raft, &self.inner.state.directory, None).await {
+        if let Err(why) = transfer(
+            &self.inner.raft,
+            &self.inner.state.leadership,
+            &self.inner.state.directory,
+            None,
+        )
+        .await
+        {
             tracing::warn!(%why, "leadership was not transferred");
         }
     }
@@ -37,7 +44,9 @@ impl Node {
             LeaderHint::Local { .. } if to.is_none() && !has_other_voter() => {
                 Err("there is no other voter".to_owned())
             }
-            LeaderHint::Local { .. } => transfer(&self.inner.raft, &state.directory, to).await,
+            LeaderHint::Local { .. } => {
+                transfer(&self.inner.raft, &state.leadership, &state.directory, to).await
+            }
             LeaderHint::Remote { leader, .. } => {
                 let within = 2 * TRANSFER_MAX;
                 self.inner.peers.hand_over(leader, to, within).await

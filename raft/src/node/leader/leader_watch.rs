@@ -49,6 +49,7 @@ pub(crate) async fn run(
     let mut disk_stalled = leadership.disk_stalled.subscribe();
     let mut unreachable_leader = leadership.unreachable.subscribe();
     let mut has_ended = false;
+    let mut counted_term = None;
     loop {
         disk_stalled.mark_unchanged();
         let (observed, failure, is_current) = {
@@ -74,7 +75,10 @@ pub(crate) async fn run(
             let is_changed = *leader != observed.leader;
             if is_changed {
                 tracing::info!(leader = ?observed.leader, "leader changed");
-                if !matches!(observed.leader, LeaderHint::None) {
+                // A term has one leader. Losing contact with it and regaining it is no change.
+                if let Some(term) = observed.leader.term()
+                    && counted_term.replace(term) != Some(term)
+                {
                     leadership.changes.fetch_add(1, Ordering::Relaxed);
                 }
                 *leader = observed.leader;

@@ -9,7 +9,7 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
 use crate::node::consensus::Raft;
-use crate::node::shared::{PeerDirectory, Preferences};
+use crate::node::shared::{Leadership, PeerDirectory, Preferences};
 
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(3);
 const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
@@ -18,22 +18,30 @@ const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
 /// voter or the target is not elected within 3 s.
 pub(crate) async fn transfer(
     raft: &Raft,
+    leadership: &Leadership,
     directory: &PeerDirectory,
     to: Option<NodeId>,
 ) -> Result<(), String> {
     let wanted = to;
     let metrics = raft.metrics();
     let me = metrics.borrow_watched().id;
-    let fit = successors(
+    let mut fit = successors(
         &metrics.borrow_watched(),
         me,
         &directory.preferences.borrow(),
     );
+    let declines = |node: &NodeId| leadership.health.declines_leadership(*node);
+    fit.sort_by_key(declines);
     let to = match to {
         None => match fit.first() {
             None => return Ok(()),
             Some(longest) => *longest,
         },
+        Some(to) if declines(&to) => {
+            return Err(format!(
+                "node {to} recently committed nothing as the leader; try again in a few minutes"
+            ));
+        }
         Some(to) if to == me || fit.contains(&to) => to,
         Some(to) => {
             return Err(format!(
@@ -81,7 +89,7 @@ async fn check_responds(raft: &Raft, node: NodeId) -> Result<(), String> {
 }
 
 /// Returns the age of the last heartbeat that `node` has acknowledged to this leader.
-fn silence(now: &RaftMetrics<TypeConfig>, node: NodeId) -> Duration {
+pub(super) fn silence(now: &RaftMetrics<TypeConfig>, node: NodeId) -> Duration {
     let sent = now
         .heartbeat
         .as_ref()

@@ -7,11 +7,14 @@ use evermind_lock::names::NodeName;
 use evermind_storage::state_machine::SnapshotStore;
 
 use crate::node::handle::Inner;
+use crate::node::leader::elections::Elections;
 use crate::node::leader::leader_tasks::{Bootstrap, LeaderTasks};
 use crate::node::leader::reachability::Reachability;
-use crate::node::leader::{elections, heartbeats, leader_watch, rewind};
+use crate::node::leader::step_down::StepDown;
+use crate::node::leader::{heartbeats, leader_watch, rewind};
 use crate::node::membership::seeds::Seeds;
 use crate::node::membership::{members, own_name};
+use crate::node::tasks::health::HealthMonitor;
 use crate::node::tasks::history_repair::HistoryRepair;
 use crate::node::tasks::{
     self, backoff, catch_up, checkpoints, compaction, disk_history, disk_stall, log_failure,
@@ -32,18 +35,41 @@ pub(super) fn spawn_consensus_tasks(
     let directory = || Arc::clone(&node.state.directory);
     let raft = || node.raft.clone();
     let peers = || node.peers.clone();
+    let endpoint = || Arc::clone(node.peers.endpoint());
     let timing = terms.timing;
 
     let writer = Arc::clone(&node.state.writer);
     background.spawn(proposer::run(writer, raft(), peers(), queue));
     let members = members::run(replica(), leadership(), directory(), raft(), peers(), terms);
     background.spawn(members);
-    let elections = elections::run(leadership(), raft(), timing, terms.preference);
-    background.spawn(elections);
+    let elections = Elections {
+        replica: replica(),
+        leadership: leadership(),
+        endpoint: endpoint(),
+        raft: raft(),
+        timing,
+    };
+    background.spawn(elections.run(node.resources.log.watch_vote_writes()));
     let leader_tasks = LeaderTasks::new(replica(), directory(), raft(), bootstrap, timing.dead);
     background.spawn(leader_tasks.run(leadership().leader.subscribe()));
     background.spawn(heartbeats::run(raft(), timing.heartbeat));
-    background.spawn(disk_stall::step_down(leadership(), directory(), raft()));
+    let step_down = StepDown {
+        leadership: leadership(),
+        directory: directory(),
+        endpoint: endpoint(),
+        raft: raft(),
+        timing,
+    };
+    background.spawn(step_down.run());
+    let health = HealthMonitor {
+        replica: replica(),
+        leadership: leadership(),
+        directory: directory(),
+        writer: Arc::clone(&node.state.writer),
+        raft: raft(),
+        peers: peers(),
+    };
+    background.spawn(health.run());
     let rewind = rewind::run(replica(), leadership(), directory(), raft(), peers());
     background.spawn(rewind);
     background.spawn(backoff::run(raft(), peers()));
@@ -95,7 +121,7 @@ pub(super) fn spawn_member_tasks(
         shutdown(),
         node.read_barrier.clone(),
         bootstrap_key,
-        Arc::clone(&node.is_caught_up),
+        node.state.leadership.health.caught_up.clone(),
     ));
 }
 

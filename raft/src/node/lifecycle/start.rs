@@ -147,7 +147,6 @@ impl Node {
             peers,
             histories,
             read_barrier,
-            is_caught_up: Arc::default(),
             timing,
             executor: Arc::clone(&environment.executor),
             queued_listings: Pool::new(QUEUED_LISTINGS),

@@ -1,6 +1,7 @@
 //! Persists the last known state of each peer's data directory, to detect a rolled-back copy.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -97,9 +98,16 @@ impl HistoryStore {
         self.known.lock().histories.earlier_start(node, history)
     }
 
-    /// Records in memory that a committed entry is durable on a peer's disk.
-    pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord) {
-        if self.change(|known| known.histories.synced(node, entry)) {
+    /// Records in memory that a committed entry is durable on a peer's disk. The entries in `idle`
+    /// differ only in their time, so a step within that range is not worth a write.
+    pub(crate) fn synced(&self, node: NodeId, entry: LogIdRecord, idle: &RangeInclusive<u64>) {
+        let needs_write = self.change(|known| {
+            let before = known.histories.last_synced(node);
+            let is_idle = before.is_some_and(|before| idle.contains(&before.index))
+                && idle.contains(&entry.index);
+            known.histories.synced(node, entry) && !is_idle
+        });
+        if needs_write {
             self.news.notify_one();
         }
     }
@@ -135,15 +143,22 @@ impl HistoryStore {
         if is_saved() {
             return Ok(());
         }
-        let (histories, changes) = {
+        let (histories, changes, has_new_start) = {
             let known = self.known.lock();
-            (known.histories.clone(), known.changes)
+            let saved = self.saved.load(Ordering::Acquire);
+            let has_new_start = known.starts.values().any(|change| *change > saved);
+            (known.histories.clone(), known.changes, has_new_start)
         };
         let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
         let saved = Arc::clone(&self.saved);
         self.write_began.notify_one();
         offload(&*self.executor, "save-peers", move || {
-            histories.write(&*disk, &dir)?;
+            // A peer cannot connect until its start is on disk.
+            if has_new_start {
+                histories.write_urgently(&*disk, &dir)?;
+            } else {
+                histories.write(&*disk, &dir)?;
+            }
             saved.store(changes, Ordering::Release);
             drop(writing);
             Ok(())
@@ -193,6 +208,33 @@ mod tests {
     }
 
     #[test]
+    fn a_report_about_ticks_needs_no_write_but_still_reveals_an_older_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let (histories, held) = open(&dir);
+        let first = DiskHistory::default();
+        let _ = histories.meet(2, &first).now_or_never();
+        held.run();
+        let entry = |index| LogIdRecord { term: 1, index };
+        let writes = |index, idle| {
+            histories.synced(2, entry(index), &idle);
+            let _ = histories.save().now_or_never();
+            held.run()
+        };
+        assert_eq!(writes(5, 5..=5), 1);
+        assert_eq!(writes(7, 5..=6), 1, "entry 7 is unknown");
+        assert_eq!(writes(9, 8..=9), 1, "entry 8 is a change");
+        assert_eq!(writes(10, 8..=10), 0);
+        let older = DiskHistory {
+            incarnation: 1,
+            start: 1,
+            last: Some(entry(9)),
+            ..first
+        };
+        let met = histories.meet(2, &older).now_or_never().unwrap();
+        assert_eq!(met.unwrap(), Err(PeerRejection::OlderCopy));
+    }
+
+    #[test]
     fn only_a_new_start_of_a_peer_waits_for_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         let (histories, held) = open(&dir);
@@ -205,7 +247,7 @@ mod tests {
 
         // The disk stalls in a write that concerns no handshake.
         let entry = LogIdRecord { term: 1, index: 1 };
-        histories.synced(2, entry);
+        histories.synced(2, entry, &(1..=1));
         assert!(histories.save().now_or_never().is_none());
         assert_eq!(histories.pending_write(), Some(1));
         assert!(is_admitted(first));

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::plan::{Step, View};
 use self::probation::Probation;
 use self::progress::Progress;
+use crate::api::{LAG_MAX, MemberState, SILENCE_MAX};
 use crate::node::config::{NodeConfig, Timing};
 use crate::node::consensus::Raft;
 use crate::node::leader::transfer::transfer;
@@ -32,7 +33,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// Time that the leader waits for a membership command to be applied before it retries.
-const APPLIED_WITHIN: Duration = Duration::from_secs(2);
+const APPLIED_WITHIN: Duration = LAG_MAX;
 
 /// Interval between warnings about a membership change that makes no progress.
 const STALLED_AFTER: Duration = Duration::from_mins(10);
@@ -84,6 +85,7 @@ pub(crate) async fn run(
             if let LeaderHint::Local { term } = leader {
                 let leader = Leader {
                     replica: &replica,
+                    leadership: &leadership,
                     directory: &directory,
                     raft: &raft,
                     peers: &peers,
@@ -106,24 +108,57 @@ pub(crate) async fn run(
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Followed {
     pub(crate) lag: u64,
+    /// The age of the oldest entry that the follower lacks.
+    pub(crate) lag_time: Duration,
+    /// True if the follower has stored an entry of this term. Earlier entries have no known age.
+    has_term: bool,
+    /// The state that the follower has last reported about itself.
+    reported: Option<MemberState>,
     /// Time since the follower last responded to this leader; `None` if it has not responded in
     /// this term.
     pub(crate) silence: Option<Duration>,
 }
 
+impl Followed {
+    /// Combines the leader's view of a follower with the follower's own.
+    pub(crate) fn state(&self) -> MemberState {
+        let is_lagging = !self.has_term || self.lag_time >= LAG_MAX;
+        evermind_lock::mutant!(HeartbeatsMeanHealth: if self.silence.is_some_and(|silence| silence < SILENCE_MAX) { return MemberState::Healthy; });
+        match self.reported {
+            _ if self.silence.is_none_or(|silence| silence >= SILENCE_MAX) => {
+                MemberState::Unreachable
+            }
+            Some(MemberState::DiskStalled) => MemberState::DiskStalled,
+            _ if is_lagging => MemberState::Lagging,
+            reported => reported.unwrap_or(MemberState::Healthy),
+        }
+    }
+}
+
 /// Returns the status of every replication target; empty unless this node is the leader.
-pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Followed> {
+pub(crate) fn followed(
+    metrics: &RaftMetrics<TypeConfig>,
+    leadership: &Leadership,
+) -> BTreeMap<NodeId, Followed> {
     let last = metrics.last_log_index.unwrap_or(0);
     let heard = |node: &NodeId| metrics.heartbeat.as_ref()?.get(node)?.as_ref();
     let nodes = metrics.replication.iter().flatten();
     let followed = nodes.filter(|(node, _)| **node != metrics.id);
     let followed = followed.map(|(node, matched)| {
+        let has_term = matched.is_some_and(|id| **id.committed_leader_id() == metrics.current_term);
         let matched = matched.map_or(0, |id| id.index);
         let followed = Followed {
             lag: last.saturating_sub(matched),
+            lag_time: leadership
+                .health
+                .entry_ages
+                .lock()
+                .lag(matched, Instant::now()),
+            has_term,
+            reported: leadership.health.reported(*node),
             silence: heard(node).map(|heard| heard.elapsed()),
         };
         (*node, followed)
@@ -133,6 +168,7 @@ pub(crate) fn followed(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Fo
 
 struct Leader<'a> {
     replica: &'a Replica,
+    leadership: &'a Leadership,
     directory: &'a PeerDirectory,
     raft: &'a Raft,
     peers: &'a PeerClient,
@@ -185,7 +221,9 @@ impl Leader<'_> {
                         to,
                         "transferring leadership to a node with a higher leader priority"
                     );
-                    if let Err(why) = transfer(self.raft, self.directory, Some(to)).await {
+                    if let Err(why) =
+                        transfer(self.raft, self.leadership, self.directory, Some(to)).await
+                    {
                         tracing::warn!(%why, "leadership transfer to the preferred node failed; retrying later");
                     }
                     hand_over_at = Instant::now() + self.wait;
@@ -261,7 +299,7 @@ impl Leader<'_> {
             let metrics = metrics.borrow_watched();
             let last = metrics.last_log_index.unwrap_or(0);
             let membership = Arc::clone(&metrics.membership_config);
-            (followed(&metrics), last, membership)
+            (followed(&metrics, self.leadership), last, membership)
         };
         let timing = self.terms.timing;
         let silence_max = timing.heartbeat + timing.election_min;
@@ -283,6 +321,13 @@ impl Leader<'_> {
             nodes.insert(me);
             nodes
         };
+        let dead = self
+            .terms
+            .replace_dead_after
+            .map(|time| progress.silent_for(time));
+        let mut dead = dead.unwrap_or_default();
+        // A member that still answers pings is only slow.
+        dead.retain(|node| !self.peers.is_connected(*node));
         View {
             me,
             members,
@@ -293,11 +338,7 @@ impl Leader<'_> {
             live: with_me(progress.live()),
             ready: with_me(progress.kept_up_for(timing.promotion, now)),
             lost: progress.silent_for(timing.lost),
-            dead: self
-                .terms
-                .replace_dead_after
-                .map(|time| progress.silent_for(time))
-                .unwrap_or_default(),
+            dead,
             busy,
         }
     }
@@ -316,7 +357,9 @@ impl Leader<'_> {
                 self.change(Change::ReplaceAllVoters(nodes)).await
             }
             Step::RemoveNodes(nodes) => self.change(Change::RemoveNodes(nodes)).await,
-            Step::HandOver(to) => transfer(self.raft, self.directory, Some(to)).await,
+            Step::HandOver(to) => {
+                transfer(self.raft, self.leadership, self.directory, Some(to)).await
+            }
             Step::Change(change) => self.propose(Action::ChangeMember(change)).await,
             Step::Refuse(node) => {
                 tracing::warn!(

@@ -41,6 +41,16 @@ impl LeaderHint {
         }
     }
 
+    /// Returns the leader's term, if there is a leader.
+    pub(crate) fn term(self) -> Option<u64> {
+        match self {
+            LeaderHint::None => None,
+            LeaderHint::Local { term }
+            | LeaderHint::Remote { term, .. }
+            | LeaderHint::NotServing { term, .. } => Some(term),
+        }
+    }
+
     /// Like [`Self::leader`], but `None` if `me` is the leader.
     pub(crate) fn other_leader(self, me: NodeId) -> Option<NodeId> {
         self.leader(me).filter(|leader| *leader != me)

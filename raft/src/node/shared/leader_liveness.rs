@@ -37,6 +37,11 @@ struct Heard {
     /// index, its apply lag is the time elapsed since `target_since`.
     target: u64,
     target_since: Instant,
+    /// The newest commit index.
+    committed: u64,
+    /// The time that the previous target took. Without it, a node that stays behind would seem to
+    /// have caught up after each target.
+    previous_lag: Duration,
 }
 
 impl LeaderLiveness {
@@ -53,15 +58,21 @@ impl LeaderLiveness {
         }
         let is_same = |before: &Heard| (before.leader, before.term) == (leader, term);
         // The target stays until it is applied, or its age would never grow on a busy cluster.
-        let before = heard.filter(|before| is_same(before) && applied < before.target);
-        *heard = Some(match before {
-            Some(before) => Heard { at: now, ..before },
-            None => Heard {
+        let behind = heard.filter(|before| is_same(before) && applied < before.committed);
+        *heard = Some(match behind {
+            Some(before) if applied < before.target => Heard {
+                at: now,
+                committed: committed.max(before.committed),
+                ..before
+            },
+            _ => Heard {
                 leader,
                 term,
                 at: now,
                 target: committed,
                 target_since: now,
+                committed,
+                previous_lag: behind.map_or(Duration::ZERO, |before| now - before.target_since),
             },
         });
     }
@@ -88,10 +99,11 @@ impl LeaderLiveness {
 
     /// Returns how long a committed entry has been waiting to be applied.
     pub(crate) fn lag(&self, leader: NodeId, applied: u64, now: Instant) -> Duration {
-        let is_behind = |heard: &Heard| heard.leader == leader && applied < heard.target;
+        let is_behind = |heard: &Heard| heard.leader == leader && applied < heard.committed;
         let heard = self.heard.lock().filter(is_behind);
         heard.map_or(Duration::ZERO, |heard| {
             now.duration_since(heard.target_since)
+                .max(heard.previous_lag)
         })
     }
 }
@@ -136,6 +148,21 @@ mod tests {
         liveness.record(append(2, 2, 200), 50, now);
         assert_eq!(liveness.lag(2, 50, now), Duration::ZERO);
         assert_eq!(liveness.silence(1, 1, now), Duration::MAX);
+    }
+
+    #[test]
+    fn a_node_that_stays_behind_never_seems_to_have_caught_up() {
+        let liveness = LeaderLiveness::default();
+        let begin = Instant::now();
+        for second in 0..30 {
+            let now = begin + Duration::from_secs(second);
+            liveness.record(append(1, 1, second + 5), second, now);
+            assert_eq!(
+                liveness.lag(1, second, now) >= LAG_MAX,
+                second >= 3,
+                "{second}"
+            );
+        }
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Detects when a starting node has caught up and can serve clients.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use evermind_lock::command::KeyHash;
 use evermind_lock::table::LockTable;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::node::reads::read_barrier::ReadBarrier;
@@ -28,7 +28,7 @@ pub(crate) async fn run(
     shutdown: Arc<Shutdown>,
     read_barrier: ReadBarrier,
     bootstrap_key: Option<KeyHash>,
-    is_caught_up: Arc<AtomicBool>,
+    is_caught_up: watch::Sender<bool>,
 ) {
     while read_barrier.wait().await.is_err() {
         if shutdown.has_begun() {
@@ -55,7 +55,7 @@ pub(crate) async fn run(
     let is_recorded = |table: &LockTable| table.members().all(|member| member.disk.is_some());
     let recorded = applied.wait_for(|_| replica.read(is_recorded));
     let _ = timeout(MEMBERS_WAIT_MAX, recorded).await;
-    is_caught_up.store(true, Ordering::Release);
+    is_caught_up.send_replace(true);
     tracing::info!(
         applied = replica.applied_index(),
         "caught up with the cluster"

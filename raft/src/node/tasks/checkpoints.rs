@@ -20,6 +20,9 @@ const RECORDS_PER_PERIOD: usize = 1_024;
 /// Number of changed records at which the checkpoint interval is capped (16 s), to bound memory.
 const RECORDS_MAX: usize = 16 * RECORDS_PER_PERIOD;
 
+/// Number of entries that only carry the time, after which a checkpoint is written anyway.
+const TICKS_MAX: u64 = 3_600;
+
 /// Periodically requests a checkpoint of the lock table. Sleeps while the checkpoint is up to date.
 pub(crate) async fn run(
     mut applied: watch::Receiver<u64>,
@@ -27,7 +30,7 @@ pub(crate) async fn run(
     checkpoints: SharedCheckpoints,
 ) {
     loop {
-        applied.mark_unchanged();
+        let covered = *applied.borrow_and_update();
         if let Some(checkpoints) = &*checkpoints.lock() {
             checkpoints.tick();
         }
@@ -42,8 +45,13 @@ pub(crate) async fn run(
             .lock()
             .as_ref()
             .is_none_or(CheckpointTask::is_settled);
-        if is_complete && applied.changed().await.is_err() {
-            return;
+        while is_complete
+            && table.last_change() <= covered
+            && *applied.borrow() < covered + TICKS_MAX
+        {
+            if applied.changed().await.is_err() {
+                return;
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::log_throttle::LogThrottle;
 use crate::node::membership::history_store::HistoryStore;
-use crate::node::shared::{Replica, Shutdown, StopReason};
+use crate::node::shared::{Replica, Shutdown, StopReason, with_cause};
 use crate::peer::PeerClient;
 
 /// Interval at which a node reports its newest durable log entry to its peers. With these reports,
@@ -46,9 +46,10 @@ pub(crate) async fn run(
         match histories.save().await {
             Ok(()) => {}
             // The disk is intact and the file is replaced atomically, so a retry is safe.
-            Err(error) if error.is_out_of_descriptors() => {
+            Err(error) if error.is_out_of_descriptors() || error.is_disk_full() => {
                 if let Some(times) = DELAYED.due(()) {
-                    tracing::warn!(%error, times, "too many open files to save the disk history");
+                    let error = with_cause(&error);
+                    tracing::warn!(error, times, "saving the disk history is postponed");
                 }
                 histories.news.notify_one();
             }

@@ -1,4 +1,4 @@
-//! Detects a stalled disk, and transfers leadership away from it.
+//! Detects a stalled disk. `leader::step_down` then transfers the leadership.
 //!
 //! A leader can commit with its followers' disks alone, so nothing else notices its stall. But it
 //! cannot record a follower's restart or a vote, and the cluster would stop at the next such event.
@@ -7,17 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_storage::log::LogStore;
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
-use crate::node::consensus::Raft;
-use crate::node::leader::transfer::transfer;
 use crate::node::membership::history_store::HistoryStore;
-use crate::node::shared::{Leadership, PeerDirectory};
+use crate::node::shared::Leadership;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// The disk counts as stalled if a write stays pending for this many checks (3 s). Counting checks
+/// The disk counts as stalled if a sync stays pending for this many checks (3 s). Counting checks
 /// instead of time avoids a false alarm after the process was suspended.
 const CHECKS_MAX: u32 = 6;
 
@@ -36,7 +33,8 @@ pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: A
         sleep(CHECK_EVERY).await;
         log_write.observe(log.pending_write());
         peers_write.observe(histories.pending_write());
-        let is_stalled = log_write.is_stalled() || peers_write.is_stalled();
+        // Replacing a file takes two syncs: one of the file, and one of its directory.
+        let is_stalled = log_write.is_stalled(1) || peers_write.is_stalled(2);
         if is_stalled == leadership.is_disk_stalled() {
             continue;
         }
@@ -49,28 +47,6 @@ pub(crate) async fn run(leadership: Arc<Leadership>, log: LogStore, histories: A
         } else {
             tracing::info!("the disk is no longer stalled");
         }
-    }
-}
-
-/// Transfers leadership whenever this node is the leader and its disk is stalled. This is a
-/// separate task so that stall detection continues if the transfer blocks on the disk.
-pub(crate) async fn step_down(
-    leadership: Arc<Leadership>,
-    directory: Arc<PeerDirectory>,
-    raft: Raft,
-) {
-    let mut stalled = leadership.disk_stalled.subscribe();
-    let mut handled_vote = None;
-    while stalled.wait_for(|is_stalled| *is_stalled).await.is_ok() {
-        let vote = Some(raft.metrics().borrow_watched().vote);
-        if vote != handled_vote {
-            handled_vote = vote;
-            // A leader that has begun a transfer sends no more heartbeats, so the other nodes elect
-            // a leader even if the chosen successor cannot take over. One attempt is therefore
-            // enough.
-            let _ = transfer(&raft, &directory, None).await;
-        }
-        sleep(CHECK_EVERY).await;
     }
 }
 
@@ -92,8 +68,8 @@ impl PendingWrite {
         self.id = id;
     }
 
-    fn is_stalled(&self) -> bool {
-        self.checks >= CHECKS_MAX
+    fn is_stalled(&self, syncs: u32) -> bool {
+        self.checks >= syncs * CHECKS_MAX
     }
 }
 
@@ -106,7 +82,7 @@ mod tests {
         for id in ids {
             write.observe(id);
         }
-        write.is_stalled()
+        write.is_stalled(1)
     }
 
     #[test]

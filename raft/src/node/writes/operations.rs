@@ -99,6 +99,8 @@ pub(crate) struct Operations {
     incarnation: u64,
     /// The sequence number of the oldest pending operation; all earlier ones have finished.
     answered_below: u64,
+    /// The value of `answered_below` at the last sweep, and the time since which it has that value.
+    progress: (u64, Duration),
     /// Pending operations: `open[i]` has sequence number `answered_below + i`; `None` if finished.
     open: VecDeque<Option<OpenOperation>>,
     /// The number of operations in `open` that have not finished.
@@ -125,6 +127,7 @@ impl Operations {
             incarnation,
             answered_below: 1,
             open: VecDeque::new(),
+            progress: (1, Duration::ZERO),
             pending: 0,
             internal: VecDeque::new(),
             waits: HashMap::new(),
@@ -313,6 +316,12 @@ impl Operations {
         self.has_open() || !self.cancelled_permits.is_empty()
     }
 
+    /// Returns the sequence number of the newest operation; `None` if all have finished.
+    pub(crate) fn newest_sequence(&self) -> Option<u64> {
+        let position = self.open.iter().rposition(Option::is_some)?;
+        Some(self.answered_below + position as u64)
+    }
+
     pub(crate) fn is_sent(&mut self, sequence: u64) -> bool {
         self.slot(sequence).is_some_and(|open| open.sent.is_some())
     }
@@ -338,6 +347,12 @@ impl Operations {
         self.cancelled_permits
             .retain(|_, (_, sent_at)| now < *sent_at + RESEND_AFTER);
         let base = self.answered_below;
+        // While earlier operations finish, the later ones are probably only queued, and copies would
+        // congest a slow link further. TCP restarts its timer likewise (RFC 6298, section 5.3).
+        if self.progress.0 != base {
+            self.progress = (base, now);
+        }
+        let progress_at = self.progress.1;
         let resend_max = match leader {
             LeaderHint::NotServing { .. } => RESEND_NOT_SERVING_AFTER_MAX,
             _ => RESEND_AFTER_MAX,
@@ -355,7 +370,7 @@ impl Operations {
                 Some((to, at)) => {
                     let resend_after = RESEND_AFTER * (1 << open.sendings.clamp(1, 7)) / 2;
                     // A new leader may lack it. Sending it twice is safe, as it takes effect once.
-                    if to != leader || now >= at + resend_after.min(resend_max) {
+                    if to != leader || now >= at.max(progress_at) + resend_after.min(resend_max) {
                         open.maybe_logged = true;
                         due.push(sequence);
                     }

@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use super::frame::frame;
 use super::messages::{Kind, MessageError};
 
-/// An append request larger than this is split into several frames, to stay below the frame limit.
-const APPEND_BYTES: usize = 4 << 20;
+/// An append request larger than this is split into several frames. Each frame gets a reply, so even
+/// a link of 1 Mbit/s shows progress twice a second, and keeps it if the connection breaks.
+const APPEND_BYTES: usize = 64 << 10;
 
 #[derive(Serialize, Deserialize)]
 struct AppendHead {

@@ -27,6 +27,16 @@ const TURN_FRAMES: usize = 128;
 /// The reader yields to other futures in its task after reading this many bytes in a row.
 const TURN_BYTES: usize = 256 << 10;
 
+/// The result of [`FrameReader::receive`].
+pub(crate) enum Received {
+    /// A frame, without its length.
+    Frame(Bytes),
+    /// Some bytes of a frame that is not complete yet.
+    Partial,
+    /// The stream ended between two frames.
+    End,
+}
+
 pub(crate) struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
@@ -53,25 +63,43 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Returns the next frame without its length; `None` if the stream ended between frames.
     /// Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, FrameError> {
+        loop {
+            match self.receive().await? {
+                Received::Frame(frame) => return Ok(Some(frame)),
+                Received::Partial => {}
+                Received::End => return Ok(None),
+            }
+        }
+    }
+
+    /// Works like [`Self::next`], but returns as soon as any bytes arrive. On a slow link, a large
+    /// frame takes longer than the timeout for a silent peer.
+    pub(crate) async fn receive(&mut self) -> Result<Received, FrameError> {
         if self.turn_frames >= TURN_FRAMES || self.turn_bytes >= TURN_BYTES {
             self.turn_frames = 0;
             self.turn_bytes = 0;
             pause().await;
         }
+        let mut has_read = false;
         loop {
             let wanted = self.wanted()?;
             if self.buffer.len() >= wanted && wanted > PREFIX_BYTES {
                 self.turn_frames += 1;
                 self.turn_bytes += wanted;
                 self.buffer.advance(PREFIX_BYTES);
-                return Ok(Some(self.buffer.split_to(wanted - PREFIX_BYTES).freeze()));
+                let frame = self.buffer.split_to(wanted - PREFIX_BYTES).freeze();
+                return Ok(Received::Frame(frame));
             }
+            if has_read {
+                return Ok(Received::Partial);
+            }
+            has_read = true;
             self.buffer.reserve(
                 (wanted - self.buffer.len()).clamp(self.max.min(READ_BYTES_MIN), READ_AHEAD_BYTES),
             );
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() {
-                    Ok(None)
+                    Ok(Received::End)
                 } else {
                     Err(FrameError::CutShort)
                 };

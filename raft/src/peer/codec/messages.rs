@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::frame::frame;
-use crate::peer::handler::HandlerError;
+use crate::peer::handler::{HandlerError, HealthReport};
 
 const REASON_BYTES_MAX: usize = 256;
 
@@ -122,6 +122,8 @@ pub(crate) enum Call {
     /// Reports the sender's priority for leadership, from 0 to 100.
     LeaderPreference(u8),
     History(HistoryCall),
+    /// Reports the sender's state, and requests the receiver's.
+    Health(HealthReport),
 }
 
 /// A request for the receiver's history of locks, which must have reached `log_index`.
@@ -140,7 +142,7 @@ impl Call {
     pub(crate) fn cluster_version(&self) -> u8 {
         match self {
             Call::LeaderPreference(_) => CLUSTER_VERSION_2,
-            Call::History(_) => CLUSTER_VERSION_3,
+            Call::History(_) | Call::Health(_) => CLUSTER_VERSION_3,
             _ => CLUSTER_VERSION_1,
         }
     }
@@ -205,6 +207,7 @@ pub(crate) enum Reply {
         bytes: Vec<u8>,
         is_last: bool,
     },
+    Health(HealthReport),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

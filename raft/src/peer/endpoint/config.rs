@@ -8,7 +8,7 @@ pub struct PeerConfig {
     /// Timeout for connecting to one IP address and completing the handshake. Also the longest wait
     /// for a DNS look-up, which continues in the background.
     pub dial: Duration,
-    /// Handshake timeout on the accepting side.
+    /// Handshake timeout on the accepting side, and on the dialing side after a failed attempt.
     pub handshake: Duration,
     /// Initial reconnect delay. It doubles up to `redial_max`.
     pub redial_min: Duration,
@@ -30,6 +30,8 @@ pub struct PeerConfig {
     /// Timeout for the reply to an append request. Long enough to outlast a disk stall on the
     /// follower.
     pub append_idle: Duration,
+    /// Timeout for the reply to a vote request, which follows a write to the voter's disk.
+    pub vote: Duration,
     /// A snapshot fails when it makes no progress for this long.
     pub snapshot_idle: Duration,
     /// Timeout of a read index request.
@@ -49,6 +51,7 @@ impl PeerConfig {
         forward_idle: Duration::from_secs(8),
         write: Duration::from_secs(10),
         append_idle: Duration::from_secs(5),
+        vote: Duration::from_secs(10),
         snapshot_idle: Duration::from_mins(1),
         read_index: Duration::from_secs(1),
     };

@@ -19,7 +19,7 @@ use super::{append, snapshot};
 use crate::peer::auth::identity::Contact;
 use crate::peer::auth::origin::{check_command, check_vote};
 use crate::peer::codec::append::read_append;
-use crate::peer::codec::frame::{FrameError, FrameReader};
+use crate::peer::codec::frame::{FrameError, FrameReader, Received};
 use crate::peer::codec::frame_writer::{Closed, FrameWriter};
 use crate::peer::codec::messages::{
     Call, CallFrame, Forward, ForwardVerdict, Forwarded, Kind, MessageError, Reply, ReplyFrame,
@@ -182,6 +182,7 @@ fn read_call(from: NodeId, body: &[u8]) -> Result<CallFrame, MessageError> {
         | Call::HandOver(_)
         | Call::Synced(_)
         | Call::History(_)
+        | Call::Health(_)
         | Call::LeaderPreference(_) => None,
     };
     if let Some(vote) = vote {
@@ -227,11 +228,13 @@ impl Receiver {
     ) -> Result<(), InboundError> {
         let mut pong_at = Instant::now();
         loop {
-            let frame = timeout(self.idle, self.frames.next())
+            let received = timeout(self.idle, self.frames.receive())
                 .await
                 .map_err(|_| InboundError::Idle(self.idle))??;
-            let Some(frame) = frame else {
-                return Ok(());
+            let frame = match received {
+                Received::Frame(frame) => Some(frame),
+                Received::Partial => None,
+                Received::End => return Ok(()),
             };
             if !self.frames.has_frame() {
                 let now = Instant::now();
@@ -247,6 +250,7 @@ impl Receiver {
                     }
                 }
             }
+            let Some(frame) = frame else { continue };
             match Kind::split(frame)? {
                 (Kind::Ping, _) => {
                     // If the queue is full, its frames serve as keep-alives.
@@ -322,6 +326,7 @@ async fn handle_call(
             handler.hand_over(to).await.map_err(|not| not.leader),
         )),
         Call::History(call) => upload.handle(handler, call).await,
+        Call::Health(report) => handler.exchange_health(from, report).map(Reply::Health),
         Call::Synced(entry) => {
             handler.synced(from, entry);
             Ok(Reply::Noted)

@@ -17,6 +17,7 @@ use super::forward::{ForwardError, Forwards};
 use super::reconnect::Reconnecting;
 use crate::peer::codec::messages::{Call, Reply};
 use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::handler::HealthReport;
 
 /// An error of a read index request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -138,6 +139,20 @@ impl PeerClient {
             Ok(Reply::Failed(reason)) => Err(reason),
             Ok(_) => Err("unexpected reply".to_owned()),
             Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Sends this node's report to `node`, and returns the peer's; `None` if it does not respond.
+    pub(crate) async fn exchange_health(
+        &self,
+        node: NodeId,
+        own: HealthReport,
+    ) -> Option<HealthReport> {
+        let within = self.endpoint().config.stall;
+        let connection = self.known_peer(node)?.control.ready(within).await.ok()?;
+        match connection.call(Call::Health(own), within).await {
+            Ok(Reply::Health(theirs)) => Some(theirs),
+            _ => None,
         }
     }
 

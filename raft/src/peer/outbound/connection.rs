@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use evermind_lock::command::NodeId;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::dial::dial;
 use super::error::ConnectionError;
-use crate::peer::codec::frame::FrameReader;
+use crate::peer::codec::frame::{FrameReader, Received};
 use crate::peer::codec::frame_writer::{Closed, FrameWriter, NotQueued};
 use crate::peer::codec::messages::{Kind, MessageError};
 use crate::peer::endpoint::PeerEndpoint;
@@ -86,13 +87,14 @@ pub(super) struct OutboundConnection<P: OutboundProtocol> {
     liveness: LivenessRecorder,
 }
 
+/// Connects to `node`. `limit` is the timeout for each of its IP addresses.
 pub(super) async fn connect<P: OutboundProtocol>(
     endpoint: &PeerEndpoint,
     node: NodeId,
+    limit: Duration,
 ) -> Result<OutboundConnection<P>, ConnectionError> {
     // Try the advertised address, then the configured address, then the one from the seeds. If all
     // nodes have moved at once, only the last two can be correct.
-    let limit = endpoint.config.dial;
     let mut connected = Err(ConnectionError::NoAddress);
     let own = &endpoint.identity.info.peer;
     // This node may have taken over the address of a lost member.
@@ -183,14 +185,14 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
             };
             let next = tokio::select! {
                 biased;
-                next = timeout(within, self.reader.next()) => next,
+                next = timeout(within, self.reader.receive()) => next,
                 () = self.activity.begun.notified(), if is_idle => {
                     is_idle = false;
                     continue;
                 }
             };
             match next {
-                Ok(Ok(Some(frame))) => {
+                Ok(Ok(Received::Frame(frame))) => {
                     is_pinged = false;
                     // Read the clock once for all frames that arrived together.
                     if !self.reader.has_frame() {
@@ -205,7 +207,8 @@ impl<R: AsyncRead + Unpin> Receiver<'_, R> {
                         return error.into();
                     }
                 }
-                Ok(Ok(None)) => return ConnectionError::Closed,
+                Ok(Ok(Received::Partial)) => is_pinged = false,
+                Ok(Ok(Received::End)) => return ConnectionError::Closed,
                 Ok(Err(error)) => return error.into(),
                 Err(_) if is_pinged => return ConnectionError::Silent(self.config.stall),
                 Err(_) => {

@@ -23,7 +23,7 @@ type Authenticated = (
 );
 
 /// Connects to `address` and verifies that the peer has the id `node` (0 accepts any id). `limit`
-/// is the timeout for the DNS look-up, and for each IP address that is tried.
+/// is the timeout for each IP address that is tried.
 pub(in crate::peer) async fn dial(
     endpoint: &PeerEndpoint,
     address: &str,
@@ -51,7 +51,10 @@ pub(in crate::peer) async fn dial(
 
     // 2. Each IP address that DNS returns.
     let mut error = ConnectionError::NoAddress;
-    let targets = endpoint.connector.resolve(address, limit).await;
+    let targets = endpoint
+        .connector
+        .resolve(address, limit.min(endpoint.config.dial))
+        .await;
     let targets = targets.unwrap_or_else(|lookup| {
         error = ConnectionError::Dns(lookup);
         Vec::new()
@@ -117,7 +120,10 @@ pub(in crate::peer) async fn authenticate(
     node: NodeId,
     purpose: Purpose,
 ) -> Result<Authenticated, ConnectionError> {
-    let stream = endpoint.connector.connect(target.to_owned()).await;
+    // TCP repeats a lost SYN ever more rarely, so a new attempt is quicker than a longer wait.
+    let limit = endpoint.config.dial;
+    let stream = timeout(limit, endpoint.connector.connect(target.to_owned())).await;
+    let stream = stream.map_err(|_| ConnectionError::TooSlow(limit))?;
     let stream = stream.map_err(ConnectionError::Connect)?;
     let side = Side::Dialer {
         address: address.to_owned(),

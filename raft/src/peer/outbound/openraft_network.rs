@@ -54,6 +54,7 @@ impl<S> PeerNetworkFactory<S> {
             target,
             heartbeats,
             acknowledged: None,
+            round_trip: Duration::ZERO,
             snapshots: PhantomData,
         }
     }
@@ -81,6 +82,8 @@ pub struct PeerNetwork<S> {
     heartbeats: bool,
     /// The highest log index that the peer has acknowledged to this leader in this term.
     acknowledged: Option<u64>,
+    /// The time until the last heartbeat was answered, or timed out.
+    round_trip: Duration,
     snapshots: PhantomData<fn() -> S>,
 }
 
@@ -88,9 +91,8 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type AppendStream<'s> = BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>;
 
 impl<S: SnapshotSource> PeerNetwork<S> {
-    /// Sends an RPC on the control connection. The timeout is `option.soft_ttl()`.
-    async fn call(&self, call: Call, action: RPCTypes, option: &RPCOption) -> RpcResult<Reply> {
-        let within = option.soft_ttl();
+    /// Sends an RPC on the control connection.
+    async fn call(&self, call: Call, action: RPCTypes, within: Duration) -> RpcResult<Reply> {
         let deadline = Instant::now() + within;
         let connection = self
             .peer
@@ -108,13 +110,29 @@ impl<S: SnapshotSource> PeerNetwork<S> {
         }
     }
 
+    /// Sends a heartbeat. Its timeout grows on a slow link, where the peer would otherwise seem dead.
+    async fn heartbeat(&mut self, call: Call, option: &RPCOption) -> RpcResult<Reply> {
+        let endpoint = self.client.endpoint();
+        let grown = (2 * self.round_trip).min(endpoint.config.append_idle);
+        let within = round_trip_max(option).max(grown);
+        let began = Instant::now();
+        let reply = self.call(call, RPCTypes::AppendEntries, within).await;
+        if matches!(reply, Ok(_) | Err(RPCError::Timeout(_))) {
+            self.round_trip = began.elapsed();
+            endpoint
+                .links
+                .record_round_trip(self.target, self.round_trip);
+        }
+        reply
+    }
+
     async fn ballot(
         &self,
         call: Call,
         asked: Vote,
-        option: &RPCOption,
+        within: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        match self.call(call, RPCTypes::Vote, option).await? {
+        match self.call(call, RPCTypes::Vote, within).await? {
             Reply::Vote {
                 vote,
                 granted,
@@ -153,18 +171,33 @@ impl<S: SnapshotSource> PeerNetwork<S> {
     }
 
     fn snapshot_error(&self, error: SendError) -> StreamingError<TypeConfig> {
+        let endpoint = self.client.endpoint();
+        if matches!(
+            error,
+            SendError::Lost | SendError::Broken(_) | SendError::Idle(_)
+        ) && endpoint.log_throttle.allow(self.target, "snapshot")
+        {
+            tracing::warn!(node = self.target, %error, "failed to send a snapshot, and starting again; hint: check the link to that node");
+        }
         match error {
             SendError::Unreachable(error) => Unreachable::from_string(error).into(),
-            SendError::Lost => NetworkError::new(&error).into(),
+            SendError::Lost | SendError::Broken(_) => NetworkError::new(&error).into(),
             SendError::Idle(idle) => self.timeout(RPCTypes::InstallSnapshot, idle).into(),
             SendError::Failed(_) | SendError::Read(_) => {
-                let admission = &self.client.endpoint().admission;
-                admission.on_snapshot_failed(self.target, &error.to_string());
+                endpoint
+                    .admission
+                    .on_snapshot_failed(self.target, &error.to_string());
                 // Unreachable, so that openraft waits before it tries again.
                 Unreachable::from_string(error).into()
             }
         }
     }
+}
+
+/// Returns the timeout of a request that needs no disk. openraft suggests the shortest election
+/// timeout, but can use a reply for as long as a leader's lease lasts, which is up to twice that.
+fn round_trip_max(option: &RPCOption) -> Duration {
+    2 * option.hard_ttl()
 }
 
 /// Rejects a reply whose term is implausibly far above the request's term `asked`, so that a faulty
@@ -190,8 +223,7 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let call = Call::Append(append_body(&rpc));
-        let Reply::Append(outcome) = self.call(call, RPCTypes::AppendEntries, &option).await?
-        else {
+        let Reply::Append(outcome) = self.heartbeat(call, &option).await? else {
             return Err(unexpected_reply());
         };
         let rejection = match (outcome, rpc.prev_log_id) {
@@ -261,7 +293,9 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let asked = rpc.vote;
-        self.ballot(Call::Vote(rpc.into()), asked, &option).await
+        let within = self.client.endpoint().config.vote.max(option.soft_ttl());
+        evermind_lock::mutant!(LateVoteDropped: let within = option.soft_ttl());
+        self.ballot(Call::Vote(rpc.into()), asked, within).await
     }
 
     async fn pre_vote(
@@ -270,7 +304,8 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let asked = rpc.vote;
-        self.ballot(Call::PreVote(rpc.into()), asked, &option).await
+        self.ballot(Call::PreVote(rpc.into()), asked, round_trip_max(&option))
+            .await
     }
 
     async fn full_snapshot(
@@ -301,7 +336,10 @@ impl<S: SnapshotSource> RaftNetworkV2<TypeConfig> for PeerNetwork<S> {
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let call = Call::from(req);
-        match self.call(call, RPCTypes::TransferLeader, &option).await? {
+        match self
+            .call(call, RPCTypes::TransferLeader, round_trip_max(&option))
+            .await?
+        {
             Reply::TransferLeader(outcome) => Ok(outcome.into()),
             _ => Err(unexpected_reply()),
         }

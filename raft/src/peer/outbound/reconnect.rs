@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{OutboundProtocol, connect};
+use super::error::ConnectionError;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 use crate::peer::task::Task;
@@ -76,9 +77,10 @@ async fn run<P: OutboundProtocol>(
 ) {
     let config = &endpoint.config;
     let mut pause = config.redial_min;
+    let mut limit = config.dial;
     let started = Instant::now();
     loop {
-        let reason: Arc<str> = match connect::<P>(&endpoint, node).await {
+        let reason: Arc<str> = match connect::<P>(&endpoint, node, limit).await {
             Ok(connection) => {
                 let since = Instant::now();
                 tracing::debug!(node, purpose = %P::PURPOSE, "connected to peer");
@@ -91,8 +93,10 @@ async fn run<P: OutboundProtocol>(
                 }
                 let error = connection.run(config).await;
                 tracing::debug!(node, purpose = %P::PURPOSE, %error, "lost the connection to peer");
+                warn_if_only_this_is_silent(&endpoint, node, P::PURPOSE, &error);
                 if since.elapsed() >= STABLE_AFTER {
                     pause = config.redial_min;
+                    limit = config.dial;
                     state.send_replace(State::Connecting);
                     endpoint.disconnected.notify_one();
                     continue;
@@ -111,7 +115,29 @@ async fn run<P: OutboundProtocol>(
         state.send_replace(State::Down(reason));
         endpoint.unreachable.notify_one();
         endpoint.disconnected.notify_one();
+        // A slow or lossy link may need longer for the round trips of a handshake.
+        limit = config.handshake;
         sleep(pause).await;
         pause = (pause * 2).min(config.redial_max);
+    }
+}
+
+/// Warns if a connection has gone silent while the peer is heard on another.
+fn warn_if_only_this_is_silent(
+    endpoint: &PeerEndpoint,
+    node: NodeId,
+    purpose: Purpose,
+    error: &ConnectionError,
+) {
+    if let ConnectionError::Silent(silence) = error
+        && endpoint
+            .last_heard(node)
+            .is_some_and(|at| at.elapsed() < *silence / 4)
+        && endpoint.log_throttle.allow(node, "partial")
+    {
+        tracing::warn!(
+            node, %purpose,
+            "one connection to a peer has stalled while others work; hint: check the link for packet loss, and that its MTU is the same along the path"
+        );
     }
 }

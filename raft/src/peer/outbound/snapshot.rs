@@ -8,7 +8,7 @@ use evermind_lock::command::NodeId;
 use evermind_storage::types::{SnapshotMeta, Vote};
 use openraft::base::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::connection::{OutboundProtocol, RequestSender, connect};
@@ -17,6 +17,7 @@ use crate::peer::codec::messages::{
     Kind, MessageError, SnapshotBegin, SnapshotReply, decode, snapshot_chunk,
 };
 use crate::peer::endpoint::PeerEndpoint;
+use crate::peer::endpoint::config::PeerConfig;
 use crate::peer::limits::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_CHUNKS_IN_FLIGHT_MAX};
 use crate::peer::purpose::Purpose;
 
@@ -37,6 +38,8 @@ pub(crate) enum SendError {
     Unreachable(#[from] ConnectionError),
     #[error("the connection was lost")]
     Lost,
+    #[error("the transfer was interrupted: {0}")]
+    Broken(ConnectionError),
     #[error("no progress for {0:?}")]
     Idle(Duration),
     #[error("the peer failed to install the snapshot: {0}")]
@@ -49,6 +52,8 @@ struct Snapshots {
     requests: RequestSender,
     reply_sender: mpsc::Sender<SnapshotReply>,
     replies: Mutex<Option<mpsc::Receiver<SnapshotReply>>>,
+    /// Notified when the receiver reports progress. It sends pongs while bytes arrive.
+    heard: Notify,
 }
 
 impl OutboundProtocol for Snapshots {
@@ -61,6 +66,7 @@ impl OutboundProtocol for Snapshots {
             requests,
             reply_sender,
             replies: Mutex::new(Some(replies)),
+            heard: Notify::new(),
         }
     }
 
@@ -70,12 +76,21 @@ impl OutboundProtocol for Snapshots {
         true
     }
 
+    fn on_pong(&self, _body: &[u8]) -> Result<(), MessageError> {
+        self.heard.notify_one();
+        Ok(())
+    }
+
     fn on_frame(&self, kind: Kind, body: Bytes) -> Result<(), MessageError> {
         if kind != Kind::SnapshotReply {
             return Err(MessageError::OutOfPlace(kind));
         }
+        let reply = decode(&body)?;
+        if !matches!(reply, SnapshotReply::Failed(_)) {
+            self.heard.notify_one();
+        }
         self.reply_sender
-            .try_send(decode(&body)?)
+            .try_send(reply)
             .map_err(|_| MessageError::TooMuch)
     }
 
@@ -90,7 +105,7 @@ pub(in crate::peer) async fn send<S: SnapshotSource>(
     (vote, meta, source): (Vote, SnapshotMeta, S),
     idle: Duration,
 ) -> Result<Vote, SendError> {
-    let connection = connect::<Snapshots>(endpoint, node).await?;
+    let connection = connect::<Snapshots>(endpoint, node, endpoint.config.handshake).await?;
     let protocol = connection.protocol.clone();
     let replies = protocol.replies.lock().take();
     let transfer = Transfer {
@@ -99,14 +114,23 @@ pub(in crate::peer) async fn send<S: SnapshotSource>(
         source,
         idle,
     };
+    let progress = async {
+        loop {
+            protocol.heard.notified().await;
+            endpoint.links.record_snapshot_progress(node);
+        }
+    };
+    // A retry starts at the first byte, so the connection must outlast a few lost packets.
+    let config = PeerConfig {
+        stall: endpoint.config.append_idle,
+        ..endpoint.config
+    };
     tokio::select! {
         // If the last reply and the end of the connection arrive together, the reply counts.
         biased;
         result = transfer.run(vote, &meta) => result,
-        error = connection.run(&endpoint.config) => {
-            tracing::debug!(node, %error, "lost the snapshot connection");
-            Err(SendError::Lost)
-        }
+        error = connection.run(&config) => Err(SendError::Broken(error)),
+        never = progress => never,
     }
 }
 

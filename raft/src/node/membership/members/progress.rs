@@ -45,7 +45,9 @@ impl Progress {
         for (node, followed) in followed {
             let silence = followed.silence.unwrap_or_else(|| unheard_for(*node));
             self.silences.insert(*node, silence);
-            if followed.silence.is_some() && followed.lag <= lag_max && silence <= silence_max {
+            // On a quiet cluster, a node that receives nothing stays within any number of entries.
+            let is_current = followed.lag <= lag_max && followed.lag_time < crate::api::LAG_MAX;
+            if followed.silence.is_some() && is_current && silence <= silence_max {
                 self.keeping_up_since.entry(*node).or_insert(now);
             } else {
                 self.keeping_up_since.remove(node);
@@ -83,7 +85,11 @@ mod tests {
         let mut at = |ms: u32, lag, silence| {
             let now = begin + ms * MS;
             let silence = Some(silence);
-            let followed = Followed { lag, silence };
+            let followed = Followed {
+                lag,
+                silence,
+                ..Followed::default()
+            };
             progress.observe(now, 5_000, &[(2, followed)].into(), |_| MS, 375 * MS);
             progress.kept_up_for(10_000 * MS, now).contains(&2)
         };
@@ -106,6 +112,7 @@ mod tests {
             let followed = Followed {
                 lag: 20_000,
                 silence: Some(MS),
+                ..Followed::default()
             };
             progress.observe(now, last, &[(2, followed)].into(), |_| MS, 375 * MS);
         }
@@ -119,6 +126,7 @@ mod tests {
         let followed = Followed {
             lag: 0,
             silence: None,
+            ..Followed::default()
         };
         progress.observe(Instant::now(), 5, &[(2, followed)].into(), |_| MS, 375 * MS);
         assert!(progress.live().is_empty());

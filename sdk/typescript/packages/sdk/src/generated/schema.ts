@@ -539,7 +539,8 @@ export interface paths {
         };
         /**
          * Read the cluster status
-         * @description Returns this node's view of the cluster. It contacts other nodes only with `probe=true`.
+         * @description Returns this node's view of the cluster. It contacts other nodes only with `probe=true` or
+         *     `commit=true`.
          */
         get: operations["getCluster"];
         put?: never;
@@ -1184,7 +1185,8 @@ export interface paths {
         /**
          * Check that this node can serve requests
          * @description A node is ready if it has a leader, has applied every log entry that was committed when it
-         *     started, its disk is not stalled, and it votes, unless it is meant to be a learner.
+         *     started, and votes, unless it is meant to be a learner. It is not ready while its disk is stalled,
+         *     while it lags, or while writes do not commit.
          */
         get: operations["readyz"];
         put?: never;
@@ -1794,8 +1796,26 @@ export interface components {
              */
             diskStalled: boolean;
             /**
-             * @description True if there is a leader, and every member is caught up and has its target role. Null if
-             *     another node is the leader, unless `probe=true` finds an unreachable member.
+             * Format: int64
+             * @description The median time in ms of the node's last five disk syncs.
+             */
+            diskSyncMs?: number;
+            /**
+             * Format: int64
+             * @description The free space on the node's disk, in bytes. Null if it is unknown.
+             */
+            diskFreeBytes: number | null;
+            /**
+             * Format: int64
+             * @description The median time in ms by which the node's timers were late in the last 13 s. It grows if the
+             *     node gets too little CPU time.
+             */
+            schedulingDelayMs?: number;
+            /** @description Set with `commit=true`: true if a write through this node was committed within 2.5 s. */
+            committed?: boolean;
+            /**
+             * @description True if there is a leader, and every member is healthy and has its target role. Null if
+             *     another node is the leader, unless `probe=true` finds a member that is not healthy.
              */
             healthy: boolean | null;
             /**
@@ -2834,6 +2854,32 @@ export interface components {
              * @description The member's replication lag in log entries. Null unless the responding node is the leader.
              */
             lag: number | null;
+            /**
+             * Format: int64
+             * @description The age in ms of the oldest entry that the member lacks. Null unless the responding node is
+             *     the leader.
+             */
+            lagMs: number | null;
+            /**
+             * Format: int64
+             * @description The 90th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
+             *     the responding node is the leader.
+             */
+            roundTripMs: number | null;
+            /**
+             * @description Whether the member is healthy, and if not, why.
+             *
+             *     - `healthy`: The member is ready, responds to the leader, and has every entry that is older than 5 s.
+             *     - `unreachable`: The member has not responded to the leader for 3 s, or did not answer a probe.
+             *     - `disk_stalled`: A write to the member's disk has been pending for 3 s.
+             *     - `no_leader`: The member has no leader, or its leader commits nothing.
+             *     - `lagging`: The member is behind the leader's log.
+             *     - `starting`: The member has not caught up since its start.
+             *     - `writes_stalled`: The member has a leader, but its writes do not commit within 5 s.
+             *     - `unknown`: The responding node is neither the leader nor this member, and did not probe it.
+             * @enum {string}
+             */
+            state: "healthy" | "unreachable" | "disk_stalled" | "no_leader" | "lagging" | "starting" | "writes_stalled" | "unknown";
             /**
              * Format: int64
              * @description The time since the member last responded to the leader, in ms. Null unless the responding
@@ -6143,8 +6189,10 @@ export interface operations {
     getCluster: {
         parameters: {
             query?: {
-                /** @description Probe every member, and report the result in `reachable`. Takes up to 2 s. The result is reused for 2 s. */
+                /** @description Probe every member, and report the result in `reachable` and `state`. Takes up to 2 s. The result is reused for 2 s. */
                 probe?: boolean;
+                /** @description Write a log entry that has no effect, and report the result in `committed`. Takes up to 2.5 s. The result is reused for 2 s. */
+                commit?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
@@ -7314,8 +7362,10 @@ export interface operations {
     getClusterAsOperator: {
         parameters: {
             query?: {
-                /** @description Probe every member, and report the result in `reachable`. Takes up to 2 s. The result is reused for 2 s. */
+                /** @description Probe every member, and report the result in `reachable` and `state`. Takes up to 2 s. The result is reused for 2 s. */
                 probe?: boolean;
+                /** @description Write a log entry that has no effect, and report the result in `committed`. Takes up to 2.5 s. The result is reused for 2 s. */
+                commit?: boolean;
             };
             header?: {
                 /** @description An id that is echoed in the response and written to the server's log. 1 to 128 visible ASCII characters; the server replaces any other value. */
