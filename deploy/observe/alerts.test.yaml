@@ -100,10 +100,19 @@ tests:
         values: 0+100x30
       - series: evermind_disk_sync_seconds_bucket{instance="n2",le="+Inf"}
         values: 0+100x30
-      - series: evermind_replication_lag_entries{peer="3"}
-        values: 20000x30
-      - series: evermind_replication_lag_entries{peer="2"}
-        values: 12x30
+      - series: evermind_replication_lag_seconds{peer="2"}
+        values: 0.2x30
+      - series: evermind_peer_last_contact_seconds{peer="2"}
+        values: 0.1x30
+      - series: evermind_replication_lag_seconds{peer="3"}
+        values: 20x30
+      - series: evermind_peer_last_contact_seconds{peer="3"}
+        values: 0.1x30
+      # A node that is down.
+      - series: evermind_replication_lag_seconds{peer="4"}
+        values: 20x30
+      - series: evermind_peer_last_contact_seconds{peer="4"}
+        values: 20x30
       - series: evermind_limit_usage_ratio{limit="locks",instance="n1"}
         values: 0.9x30
       - series: evermind_limit_usage_ratio{limit="clients",instance="n1"}
@@ -118,7 +127,7 @@ tests:
         alertname: EvermindNodeBehind
         exp_alerts:
           - exp_labels: {severity: warning, peer: "3"}
-            exp_annotations: {summary: Node 3 is 20k log entries behind the leader}
+            exp_annotations: {summary: "Node 3 answers heartbeats, but is 20s behind; check the MTU and the bandwidth"}
       - eval_time: 20m
         alertname: EvermindLimitNear
         exp_alerts:
@@ -230,3 +239,57 @@ tests:
             exp_annotations: {summary: The disk of n1 is stalled}
       - eval_time: 4m
         alertname: EvermindDiskStalled
+
+  # Both clusters have late heartbeats and stalled writes. In b, the network is not the cause.
+  - interval: 15s
+    input_series:
+      - series: evermind_peer_round_trip_seconds{job="a",instance="a1",peer="2"}
+        values: 0.21x20
+      - series: evermind_heartbeat_interval_seconds{job="a",instance="a1"}
+        values: 0.175x20
+      - series: evermind_writes_stalled{job="a",instance="a1"}
+        values: 1x20
+      - series: evermind_peer_round_trip_seconds{job="b",instance="b1",peer="2"}
+        values: 0.21x20
+      - series: evermind_heartbeat_interval_seconds{job="b",instance="b1"}
+        values: 0.175x20
+      - series: evermind_writes_stalled{job="b",instance="b1"}
+        values: 1x20
+      - series: evermind_scheduling_delay_seconds{job="a",instance="a1"}
+        values: 0.001x20
+      - series: evermind_scheduling_delay_seconds{job="b",instance="b1"}
+        values: 0.08x20
+      - series: evermind_disk_stalled{job="b",instance="b1"}
+        values: 1x20
+      - series: evermind_disk_sync_seconds_sum{job="b",instance="b1"}
+        values: 0+8x20
+      - series: evermind_disk_sync_seconds_count{job="b",instance="b1"}
+        values: 0+10x20
+      - series: evermind_disk_free_bytes{job="b",instance="b1"}
+        values: 3145728x20
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: EvermindSlowLink
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, instance: a1, peer: "2"}
+            exp_annotations: {summary: "The link between a1 and node 2 is slow or loses packets"}
+      - eval_time: 3m
+        alertname: EvermindWritesStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, job: a, instance: a1}
+            exp_annotations: {summary: "Heartbeats arrive, but the writes of a1 do not commit; check the MTU and the bandwidth"}
+      - eval_time: 3m
+        alertname: EvermindCpuStarved
+        exp_alerts:
+          - exp_labels: {severity: warning, job: b, instance: b1}
+            exp_annotations: {summary: "b1 waits 80ms for the CPU"}
+      - eval_time: 3m
+        alertname: EvermindVerySlowDisk
+        exp_alerts:
+          - exp_labels: {severity: warning, job: b, instance: b1}
+            exp_annotations: {summary: "The disk of b1 takes 800ms for an average sync"}
+      - eval_time: 3m
+        alertname: EvermindDiskAlmostFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: b, instance: b1}
+            exp_annotations: {summary: "The disk of b1 has only 3MiB free"}

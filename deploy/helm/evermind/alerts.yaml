@@ -1,5 +1,6 @@
 # Alerts for Prometheus. docs/operate/alerts.md has the runbook for each.
 # Each cluster needs a scrape job of its own, whose name begins with `evermind`.
+# The rules need a scrape interval of at most 1 minute.
 # `promtool test rules deploy/observe/alerts.test.yaml` shows when each one fires.
 groups:
   - name: evermind
@@ -25,6 +26,8 @@ groups:
 
       - alert: EvermindLeaderChanges
         expr: max by (job) (increase(evermind_leader_changes_total[15m])) >= 4
+        # Later than the alerts that name a cause.
+        for: 3m
         labels:
           severity: warning
         annotations:
@@ -47,13 +50,49 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to make a write durable
 
-      - alert: EvermindNodeBehind
-        expr: evermind_replication_lag_entries > 10000
-        for: 5m
+      - alert: EvermindVerySlowDisk
+        expr: irate(evermind_disk_sync_seconds_sum[5m]) / irate(evermind_disk_sync_seconds_count[5m]) > 0.1
+        for: 1m
         labels:
           severity: warning
         annotations:
-          summary: Node {{ $labels.peer }} is {{ $value | humanize }} log entries behind the leader
+          summary: The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for an average sync
+
+      - alert: EvermindCpuStarved
+        expr: avg_over_time(evermind_scheduling_delay_seconds[90s]) > 0.025
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for the CPU"
+
+      - alert: EvermindSlowLink
+        # A node without CPU time also answers late.
+        expr: >-
+          max_over_time(evermind_peer_round_trip_seconds[90s]) > ignoring (peer) group_left evermind_heartbeat_interval_seconds
+          unless on (job) max_over_time(evermind_scheduling_delay_seconds[90s]) > 0.025
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The link between {{ $labels.instance }} and node {{ $labels.peer }} is slow or loses packets
+
+      - alert: EvermindWritesStalled
+        expr: evermind_writes_stalled == 1 unless on (job) max_over_time(evermind_disk_stalled[90s]) == 1
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: Heartbeats arrive, but the writes of {{ $labels.instance }} do not commit; check the MTU and the bandwidth
+
+      - alert: EvermindNodeBehind
+        # Later than the alerts for a disk or a CPU, which have the same effect.
+        expr: max_over_time(evermind_replication_lag_seconds[90s]) > 5 and min_over_time(evermind_peer_last_contact_seconds[90s]) < 3
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.peer }} answers heartbeats, but is {{ $value | humanizeDuration }} behind; check the MTU and the bandwidth
 
       - alert: EvermindLimitNear
         expr: max by (job, limit) (evermind_limit_usage_ratio) > 0.8
@@ -105,6 +144,14 @@ groups:
           severity: warning
         annotations:
           summary: The newest backup is {{ $value | humanizeDuration }} old
+
+      - alert: EvermindDiskAlmostFull
+        expr: evermind_disk_free_bytes < 128 * 1024 * 1024
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free
 
       - alert: EvermindDiskFull
         expr: predict_linear(evermind_disk_free_bytes[1h], 4 * 3600) < 0
