@@ -15,7 +15,10 @@ use crate::faults::messages::NO_SPACE;
 /// The log's segments are allocated ahead: a node may run for a while on a full disk.
 const MEETS_FULL_DISK_WITHIN: Duration = Duration::from_mins(1);
 
-/// A disk fills up under a running node, which must report ENOSPC and exit. At a restart it
+/// The log has room for more than this time under the load of the tests.
+const SERVES_FOR: Duration = Duration::from_secs(4);
+
+/// A disk fills up under a running node, which must report ENOSPC and keep serving. At a restart it
 /// either makes room and serves, or reports ENOSPC again. It must serve once there is free space.
 pub(crate) fn of_other_files(context: &Context<'_>) {
     let cluster = context.cluster;
@@ -27,19 +30,35 @@ pub(crate) fn of_other_files(context: &Context<'_>) {
         let before = reports();
         fill(&filler);
         context.record_fault();
-        let status = until_or(MEETS_FULL_DISK_WITHIN, || {
+        let reported = until_or(MEETS_FULL_DISK_WITHIN, || {
             // Refill the space that purged log segments free.
             fill(&filler);
-            cluster.node(victim).exit(Duration::from_millis(200))
+            (reports() > before).then_some(())
         });
-        let stopped = status.is_some_and(|status| !status.success()) && reports() > before;
-        context.require(stopped, || {
+        let status = cluster.node(victim).exit(SERVES_FOR);
+        let serves = reported.is_some() && status.is_none() && context.serves(victim);
+        context.require(serves, || {
             format!(
                 "node {victim} on a full disk: {status:?}, {}",
                 cluster.last_log_lines(victim)
             )
         });
-        context.record_effect("running nodes stopped by ENOSPC", u64::from(stopped));
+        context.record_effect("nodes that served on a full disk", u64::from(serves));
+        // The node must record the new start of a peer before it accepts the peer's connections.
+        let peer = cluster
+            .ids()
+            .into_iter()
+            .find(|id| *id != victim)
+            .expect("a peer");
+        cluster.kill(peer);
+        cluster.restart(peer);
+        let status = cluster.node(victim).exit(SERVES_FOR);
+        context.require(status.is_none(), || {
+            format!(
+                "node {victim} stopped at a peer's restart: {}",
+                cluster.last_log_lines(victim)
+            )
+        });
         cluster.kill(victim);
 
         let before = reports();
