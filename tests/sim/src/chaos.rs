@@ -266,6 +266,13 @@ impl Chaos {
         Some(id)
     }
 
+    /// Starts a fault that lasts until [`Self::heal`].
+    pub fn start_permanent(&mut self, world: &mut World, fault: Fault) {
+        trace!(world.trace, "permanent fault: {fault:?}");
+        self.begin(world, &fault);
+        self.under_way.push((u64::MAX, fault));
+    }
+
     fn follower(&self, world: &World) -> Option<HostId> {
         let leader = world.leader().filter(|_| !self.kinds.is_empty())?;
         Some(self.rng.pick(&world.others(leader)))

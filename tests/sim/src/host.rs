@@ -99,6 +99,12 @@ impl Host {
         }
     }
 
+    /// Calls `read` with the clock of the current process; `None` if there is no process.
+    pub fn enter<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let _context = self.runtime.as_ref()?.enter();
+        Some(read())
+    }
+
     /// Kills the process, as SIGKILL does.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {

@@ -40,7 +40,7 @@ const SYN_AGAIN: Duration = Duration::from_secs(1);
 const SLOW_US: u64 = 5_000;
 
 /// One direction between two machines.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Link {
     /// True if the link drops every segment.
     pub cut: bool,
@@ -48,6 +48,10 @@ pub struct Link {
     pub latency_us: (u64, u64),
     /// Segment loss rate, in parts per thousand.
     pub loss_per_mille: u64,
+    /// The bandwidth, which all connections share; `None` if it is unlimited.
+    pub bytes_per_second: Option<u64>,
+    /// The size above which a segment is dropped, as in an MTU black hole. Its connection stalls.
+    pub segment_bytes_max: Option<usize>,
 }
 
 /// Counters of network events.
@@ -68,6 +72,8 @@ struct Inner {
     rng: Rng,
     trace: Trace,
     links: BTreeMap<(HostId, HostId), Link>,
+    /// The time until which each link with a limited bandwidth is sending.
+    busy_until_us: BTreeMap<(HostId, HostId), u64>,
     listeners: BTreeMap<(HostId, u16), Backlog>,
     connections: BTreeMap<u64, Connection>,
     next: u64,
@@ -102,6 +108,7 @@ impl Net {
             rng,
             trace,
             links,
+            busy_until_us: BTreeMap::new(),
             listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             next: 0,
@@ -141,9 +148,10 @@ impl Net {
         let mut inner = self.lock();
         let was_cut = inner.links[&(from, to)].cut;
         let link = inner.links.get_mut(&(from, to)).expect("looked up");
+        let had_limit = link.segment_bytes_max.is_some();
         change(link);
         let is_cut = link.cut;
-        if was_cut != is_cut {
+        if was_cut != is_cut || (had_limit && link.segment_bytes_max.is_none()) {
             inner.cut_or_healed(from, to, is_cut);
         }
     }
@@ -261,6 +269,33 @@ impl Inner {
         Some(due)
     }
 
+    /// The time that a segment waits for the link and occupies it; `None` if it is too large.
+    fn transmission_us(&mut self, from: HostId, to: HostId, what: &Segment) -> Option<u64> {
+        let link = &self.links[&(from, to)];
+        let Segment::Bytes(bytes) = what else {
+            return Some(0);
+        };
+        if link.segment_bytes_max.is_some_and(|max| bytes.len() > max) {
+            self.effects.swallowed += 1;
+            return None;
+        }
+        let Some(rate) = link.bytes_per_second else {
+            return Some(0);
+        };
+        let until_us = self.busy_until_us.entry((from, to)).or_default();
+        *until_us = self.now_us.max(*until_us) + bytes.len() as u64 * 1_000_000 / rate;
+        Some(*until_us - self.now_us)
+    }
+
+    /// Returns `true` if `side` of a connection sends on a link with a limited bandwidth.
+    fn is_congested(&self, id: u64, side: usize) -> bool {
+        self.connections.get(&id).is_some_and(|connection| {
+            self.links[&connection.direction(side)]
+                .bytes_per_second
+                .is_some()
+        })
+    }
+
     fn send(&mut self, id: u64, side: usize, what: Segment) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -268,6 +303,7 @@ impl Inner {
         let (from, to) = connection.direction(side);
         let is_nearby = connection.is_nearby;
         let due = self.due(from, to);
+        let due = due.and_then(|due| Some(due + self.transmission_us(from, to, &what)?));
         let is_instant = is_nearby && due.is_some_and(|due| due < self.now_us + SLOW_US);
         let due = if is_instant { Some(self.now_us) } else { due };
         if let Some(connection) = self.connections.get_mut(&id) {

@@ -5,6 +5,7 @@ mod endings;
 pub mod healthy_periods;
 mod histories;
 pub mod live_tables;
+mod liveness;
 mod names;
 pub mod regions;
 pub mod replacements;
@@ -68,6 +69,10 @@ const REDIS_CLIENTS: u64 = 4;
 /// In every n-th seed from this seed on, the operator issues trust rules, and tenants send tokens.
 const TOKENS_EVERY: u64 = 2;
 const TOKENS_FROM: u64 = 12;
+/// Every n-th seed from this seed on ends with permanent faults, unless it has a spare node or no
+/// faults at all: see [`liveness`].
+const LIVENESS_EVERY: u64 = 3;
+const LIVENESS_FROM: u64 = 10;
 /// Share of seeds with a hostile tenant, in parts per thousand: without faults, and with faults.
 /// Latency is checked only while there is no fault.
 const HOSTILE_PER_MILLE: (u64, u64) = (600, 40);
@@ -185,6 +190,11 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
             TROUBLE_US * 3 / layout.machines().count() as u64
         },
     };
+    let checks_liveness = seed
+        .checked_sub(LIVENESS_FROM)
+        .is_some_and(|rest| rest.is_multiple_of(LIVENESS_EVERY))
+        && !layout.has_spare
+        && !run.chaos.is_peaceful();
     let is_hostile = run.add_directed_clients(&rng);
     // The scripted clients expect the newest rules.
     if !is_hostile && !run.chaos.is_peaceful() {
@@ -194,7 +204,13 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         run.world.add_client(inspector::work);
     }
     let finished = run.add_spare().and_then(|()| run.trouble());
-    let finished = finished.and_then(|()| run.ending(&rng));
+    let finished = finished.and_then(|()| {
+        if checks_liveness {
+            run.permanent_faults(&rng.named("liveness"))
+        } else {
+            run.ending(&rng)
+        }
+    });
     let finished = finished.and_then(|()| run.heal());
     let finished = finished.and_then(|()| run.names.finish(&run.world));
     let finished = finished.and_then(|()| Upgrade::check_finished(&run.world));

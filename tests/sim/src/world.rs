@@ -84,6 +84,7 @@ pub fn usual_link() -> Link {
         cut: false,
         latency_us: (100, 2_000),
         loss_per_mille: 0,
+        ..Link::default()
     }
 }
 

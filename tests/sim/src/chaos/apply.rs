@@ -20,6 +20,29 @@ fn on_every_link(world: &World, change: impl Fn(&mut Link)) {
     }
 }
 
+/// Heartbeats, votes and handshakes are smaller than this.
+const SMALL_SEGMENT_BYTES: usize = 600;
+
+fn set_bandwidth(world: &World, id: HostId, bytes_per_second: Option<u64>) {
+    for (from, to) in world
+        .others(id)
+        .into_iter()
+        .flat_map(|other| [(id, other), (other, id)])
+    {
+        world
+            .net
+            .change(from, to, |link| link.bytes_per_second = bytes_per_second);
+    }
+}
+
+fn set_segment_size(world: &World, links: &[(HostId, HostId)], bytes_max: Option<usize>) {
+    for (from, to) in links {
+        world
+            .net
+            .change(*from, *to, |link| link.segment_bytes_max = bytes_max);
+    }
+}
+
 impl Chaos {
     pub(super) fn begin(&mut self, world: &mut World, fault: &Fault) {
         match fault {
@@ -37,6 +60,8 @@ impl Chaos {
                     .net
                     .change(*from, *to, |link| link.latency_us = latency_us);
             }
+            Fault::Bandwidth(id, rate) => set_bandwidth(world, *id, Some(*rate)),
+            Fault::BlackHole(links) => set_segment_size(world, links, Some(SMALL_SEGMENT_BYTES)),
             Fault::Kill(ids) => {
                 for id in ids {
                     self.down(world, *id, World::kill);
@@ -101,6 +126,8 @@ impl Chaos {
                     .net
                     .change(*from, *to, |link| link.latency_us = latency_us);
             }
+            Fault::Bandwidth(id, _) => set_bandwidth(world, *id, None),
+            Fault::BlackHole(links) => set_segment_size(world, links, None),
             Fault::Kill(ids) | Fault::PowerCut(ids) => {
                 for id in ids {
                     if !world.places[id].host.is_running() {

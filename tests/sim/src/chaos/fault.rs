@@ -94,6 +94,10 @@ pub enum Fault {
     Delay(u64),
     /// This link is slower by this much, in microseconds.
     SlowLink(HostId, HostId, u64),
+    /// The links between this node and the other nodes carry this many bytes a second.
+    Bandwidth(HostId, u64),
+    /// These links drop large segments, each in one direction.
+    BlackHole(Vec<(HostId, HostId)>),
     /// These nodes are killed.
     Kill(Vec<HostId>),
     /// These machines lose their power.
@@ -228,7 +232,9 @@ impl Fault {
             | Self::Rot(..)
             | Self::OldDisk(_)
             | Self::Churn(_) => true,
-            Self::SlowLink(..)
+            Self::Bandwidth(..)
+            | Self::BlackHole(_)
+            | Self::SlowLink(..)
             | Self::Pause(..)
             | Self::Stall(..)
             | Self::Rate(..)
@@ -241,10 +247,12 @@ impl Fault {
     pub(super) fn harms_pair(&self, a: HostId, b: HostId) -> bool {
         let is_between = |from: HostId, to: HostId| (from, to) == (a, b) || (from, to) == (b, a);
         match self {
-            Self::Cut(links) => links.iter().any(|(from, to)| is_between(*from, *to)),
+            Self::Cut(links) | Self::BlackHole(links) => {
+                links.iter().any(|(from, to)| is_between(*from, *to))
+            }
             Self::Flapping(from, to, _) | Self::SlowLink(from, to, _) => is_between(*from, *to),
             Self::Loss(_) | Self::Delay(_) | Self::Transfer(_) => true,
-            Self::Rate(id, _) => *id == a || *id == b,
+            Self::Rate(id, _) | Self::Bandwidth(id, _) => *id == a || *id == b,
             Self::Date(..) => false,
             _ => self
                 .process_of()

@@ -78,6 +78,7 @@ impl Watch {
             Fault::Rot(..) | Fault::OldDisk(_) | Fault::Churn(_) => {
                 unreachable!("see `changed_disks` and `churn`")
             }
+            Fault::Bandwidth(..) | Fault::BlackHole(_) => unreachable!("only permanent"),
             Fault::Rate(id, _) => (Sign::Apart(*id, apart_us(world, *id)), true),
             Fault::Date(id, _) => {
                 let read = world.places[id].host.clock().wrong_dates();

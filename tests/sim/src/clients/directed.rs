@@ -11,6 +11,7 @@ mod cycles;
 pub mod hostile;
 pub mod inspector;
 pub mod late_read;
+pub mod prober;
 pub mod rare;
 pub mod survivors;
 

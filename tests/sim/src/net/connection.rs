@@ -251,7 +251,12 @@ impl Connection {
     }
 
     /// Ready when `side` may send.
-    pub(super) fn poll_room(&mut self, side: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_room(
+        &mut self,
+        side: usize,
+        window_bytes: Option<usize>,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.pipes[1 - side].reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -259,7 +264,7 @@ impl Connection {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let pipe = &mut self.pipes[side];
-        if pipe.unacknowledged + pipe.arrived.len() >= WINDOW_BYTES {
+        if pipe.unacknowledged + pipe.arrived.len() >= window_bytes.unwrap_or(WINDOW_BYTES) {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }

@@ -12,6 +12,10 @@ use super::connection::Segment;
 
 const SEGMENT_BYTES_MAX: usize = 64 << 10;
 
+/// The segment size and the congestion window on a link with a limited bandwidth.
+const PACKET_BYTES: usize = 1_500;
+const CONGESTION_WINDOW_BYTES: usize = 4 * PACKET_BYTES;
+
 /// One end of a connection. It is closed when this is dropped.
 pub struct SimStream {
     net: Net,
@@ -63,11 +67,17 @@ impl AsyncWrite for SimStream {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let mut inner = self.net.lock();
+        let is_congested = inner.is_congested(self.id, self.side);
         let Some(connection) = inner.connections.get_mut(&self.id) else {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         };
-        ready!(connection.poll_room(self.side, cx))?;
-        let count = bytes.len().min(SEGMENT_BYTES_MAX);
+        let window_bytes = is_congested.then_some(CONGESTION_WINDOW_BYTES);
+        ready!(connection.poll_room(self.side, window_bytes, cx))?;
+        let count = bytes.len().min(if is_congested {
+            PACKET_BYTES
+        } else {
+            SEGMENT_BYTES_MAX
+        });
         let segment = Segment::Bytes(Bytes::copy_from_slice(&bytes[..count]));
         inner.send(self.id, self.side, segment);
         Poll::Ready(Ok(count))

@@ -9,6 +9,8 @@ use crate::chaos::{Chaos, Kind};
 
 /// Record layouts, batches, bootstraps, client behaviours, events, recoveries and ends of waits.
 const SITUATIONS: &[&str] = &[
+    "permitted stop under permanent faults",
+    "progress under permanent faults",
     "accepted release after a disconnect",
     "accepted release held until the next operation",
     "accepted release in a batch",

@@ -193,7 +193,7 @@ impl Run {
     }
 
     /// Ends the faults. Returns `true` if the cluster soon has no membership change in progress.
-    fn is_quiet_again(&mut self) -> Result<bool, String> {
+    pub(super) fn is_quiet_again(&mut self) -> Result<bool, String> {
         let serves = self.serves_again()?;
         self.steps(WAIT_BEFORE_US)?;
         Ok(serves && self.chaos.is_quiet(&self.world))

@@ -47,6 +47,7 @@ fn a_latency_that_varies_keeps_the_order() {
         cut: false,
         latency_us: (100, 20_000),
         loss_per_mille: 0,
+        ..Link::default()
     });
     let (mut a, mut b) = wire.connected();
     let mut said = Vec::new();
@@ -176,6 +177,7 @@ fn lost_packets_are_retransmitted() {
         cut: false,
         latency_us: (LATENCY_US, LATENCY_US),
         loss_per_mille: 300,
+        ..Link::default()
     });
     let (mut a, mut b) = wire.connected();
     let mut got = Vec::new();

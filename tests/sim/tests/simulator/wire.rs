@@ -52,6 +52,7 @@ impl Wire {
             cut: false,
             latency_us: (LATENCY_US, LATENCY_US),
             loss_per_mille: 0,
+            ..Link::default()
         })
     }
 
