@@ -1,7 +1,7 @@
 //! The measurements and reports from which the health of the members follows.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use evermind_storage::recent::Recent;
@@ -18,6 +18,8 @@ pub(crate) struct Health {
     pub(crate) caught_up: watch::Sender<bool>,
     /// The highest sequence number among this node's own operations that were applied.
     pub(crate) last_own_write: AtomicU64,
+    /// The sequence number of an operation that has waited for 5 s, with or without a leader; or 0.
+    pub(crate) overdue_write: AtomicU64,
     /// True while this node's pending writes do not commit: see `tasks::health`.
     pub(crate) writes_stalled: AtomicBool,
     /// The times by which recent timers were late.
@@ -28,6 +30,12 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// Returns `true` until an overdue operation, or a later one, is applied. So a series of leaders
+    /// that are lost before they commit does not make the node ready.
+    pub(crate) fn has_overdue_write(&self) -> bool {
+        self.overdue_write.load(Ordering::Relaxed) > self.last_own_write.load(Ordering::Relaxed)
+    }
+
     /// Keeps a peer's report, unless a newer one has arrived.
     pub(crate) fn record(&self, node: NodeId, report: HealthReport) {
         let mut reports = self.reports.lock();

@@ -68,6 +68,7 @@ impl Leadership {
             LeaderHint::None => MemberState::NoLeader,
             LeaderHint::NotServing { .. } => MemberState::Lagging,
             _ if health.writes_stalled.load(Ordering::Relaxed) => MemberState::WritesStalled,
+            _ if health.has_overdue_write() => MemberState::NoLeader,
             _ if !*health.caught_up.borrow() => MemberState::Starting,
             LeaderHint::Remote { leader, .. }
                 if health.reported(leader) == Some(MemberState::WritesStalled) =>

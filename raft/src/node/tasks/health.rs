@@ -34,6 +34,8 @@ struct CommitLatency {
     /// The number of the write that is followed.
     target: u64,
     waited: Duration,
+    /// The number of checks at which the target was pending, including those without a leader.
+    checks: u32,
     /// The latency of the previous target, so that the result does not drop with each new one.
     previous: Duration,
 }
@@ -43,13 +45,22 @@ impl CommitLatency {
     fn observe(&mut self, committed: u64, pending: Option<u64>, elapsed: Duration) -> Duration {
         match pending {
             None => *self = Self::default(),
-            Some(_) if committed < self.target => self.waited += elapsed,
+            Some(_) if committed < self.target => {
+                self.waited += elapsed;
+                self.checks = self.checks.saturating_add(1);
+            }
             Some(pending) => {
                 self.target = pending;
+                self.checks = 0;
                 self.previous = std::mem::take(&mut self.waited);
             }
         }
         self.waited.max(self.previous)
+    }
+
+    /// Returns the number of the write that is followed, if it has been pending for [`LAG_MAX`].
+    fn overdue(&self) -> Option<u64> {
+        (CHECK_EVERY * self.checks >= LAG_MAX).then_some(self.target)
     }
 }
 
@@ -115,6 +126,9 @@ impl HealthMonitor {
             newest,
             elapsed,
         );
+        health
+            .overdue_write
+            .store(operations.overdue().unwrap_or(0), Ordering::Relaxed);
         let last = self.raft.metrics().borrow_watched().last_log_index;
         let last = last.filter(|last| *last > applied && matches!(hint, LeaderHint::Local { .. }));
         let is_stalled = own.max(entries.observe(applied, last, elapsed)) >= LAG_MAX;
@@ -135,6 +149,20 @@ impl HealthMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_without_a_leader_is_overdue_but_not_stalled() {
+        let mut latency = CommitLatency::default();
+        for check in 0..20 {
+            assert_eq!(
+                latency.observe(6, Some(7 + check), Duration::ZERO),
+                Duration::ZERO
+            );
+            assert_eq!(latency.overdue(), (check >= 12).then_some(7));
+        }
+        latency.observe(7, Some(30), Duration::ZERO);
+        assert_eq!(latency.overdue(), None);
+    }
 
     #[test]
     fn writes_that_keep_committing_too_late_are_stalled_throughout() {
