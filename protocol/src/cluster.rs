@@ -275,7 +275,7 @@ pub struct MemberInfo {
     /// the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub lag_ms: Option<u64>,
-    /// The 90th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
+    /// The 95th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
     /// the responding node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub round_trip_ms: Option<u64>,

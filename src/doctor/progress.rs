@@ -131,8 +131,12 @@ fn link(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> Option<Fi
         Timing::LAN
     };
     let message = match views::unhealthy_state(views, member.id) {
-        _ if member.state == MemberState::Unreachable => return None,
-        Some(MemberState::Lagging) => {
+        _ if member.state == MemberState::Unreachable => {
+            views::known(views).find(|own| own.id == member.id)?;
+            format!("{node} runs, but does not answer the leader")
+        }
+        // A node behind a bad link may itself report that it has no leader.
+        state if state == Some(&MemberState::Lagging) || member.state == MemberState::Lagging => {
             format!("{node} runs, but the leader's entries do not reach it in time")
         }
         Some(MemberState::WritesStalled) => {
@@ -143,7 +147,7 @@ fn link(member: &MemberInfo, cluster: &ClusterInfo, views: &[View]) -> Option<Fi
                 .round_trip_ms
                 .filter(|ms| Duration::from_millis(*ms) > timing.heartbeat)?;
             format!(
-                "one in ten heartbeats from {} to {node} takes {ms} ms or longer",
+                "one in twenty heartbeats from {} to {node} takes {ms} ms or longer",
                 cluster.label_of(cluster.id)
             )
         }
@@ -199,7 +203,7 @@ mod tests {
         );
         assert_eq!(
             messages(|leader, _| leader.members[1].round_trip_ms = Some(210)),
-            ["one in ten heartbeats from node 1 to node 2 takes 210 ms or longer"]
+            ["one in twenty heartbeats from node 1 to node 2 takes 210 ms or longer"]
         );
         assert_eq!(
             messages(|leader, _| leader.members[1].state = MemberState::Lagging),

@@ -36,7 +36,7 @@ pub struct NodeMetrics {
     pub recent_sync: Duration,
     /// The median time by which this process's timers were late in the last 13 s.
     pub scheduling_delay: Duration,
-    /// For each peer, the 90th percentile of the round-trip times of the last 128 heartbeats. Empty
+    /// For each peer, the 95th percentile of the round-trip times of the last 128 heartbeats. Empty
     /// unless this node is the leader.
     pub round_trips: BTreeMap<NodeId, Duration>,
     /// The time between two heartbeats.

@@ -26,10 +26,10 @@ impl Links {
             .record(duration);
     }
 
-    /// Returns the 90th percentile of the round-trip times of the last 128 heartbeats to `node`.
+    /// Returns the 95th percentile of the round-trip times of the last 128 heartbeats to `node`.
     /// A lost packet is sent again after 200 ms or more, so this also shows a loss of over 5 %.
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        Some(self.0.lock().get(&node)?.round_trips.percentile(90))
+        Some(self.0.lock().get(&node)?.round_trips.percentile(95))
     }
 
     pub(in crate::peer) fn record_snapshot_progress(&self, node: NodeId) {

@@ -2862,7 +2862,7 @@ export interface components {
             lagMs: number | null;
             /**
              * Format: int64
-             * @description The 90th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
+             * @description The 95th percentile of the round-trip times of the last 128 heartbeats, in ms. Null unless
              *     the responding node is the leader.
              */
             roundTripMs: number | null;
