@@ -29,9 +29,10 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run. `faults-full` includes `faults`.
-        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, sdks, redis, packages, kubernetes]
+        part: [lint, test, test-full, clients-lint, clients, clients-full, docs, faults-full, sim, upgrade, mutants, counts, nightly, slow-faults, sdks, redis, packages, kubernetes]
         exclude:
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'nightly' }}
+          - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'slow-faults' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'sdks' }}
           - part: ${{ (github.event_name == 'schedule' || inputs.release) && 'none' || 'redis' }}
           - part: ${{ github.event_name == 'schedule' && 'none' || 'packages' }}

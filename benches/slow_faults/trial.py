@@ -1,0 +1,135 @@
+"""One system under one fault. main.py runs this in new namespaces, and reads a line of JSON."""
+
+import itertools
+import json
+import os
+import secrets
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+from machine import FAULTS, Machine, create_networks
+from systems import METRICS_TOKEN, SYSTEMS
+
+RULES = Path(__file__).resolve().parents[2] / "deploy/observe/alerts.yaml"
+PHASE_S = 30
+# A health check may take this long to notice a change.
+GRACE_S = 10
+ALERT_WITHIN_S = 200
+
+
+def until(find, limit_s):
+    deadline = time.monotonic() + limit_s
+    while not (found := find()) and time.monotonic() < deadline:
+        time.sleep(0.5)
+    return found
+
+
+def sample(machines, interval_s, attempt):
+    """Tries the machines in turn, without waiting for responses. Returns the growing list of times of success."""
+    successes = []
+
+    def one(machine):
+        if attempt(machine):
+            successes.append(time.monotonic())
+
+    def repeat():
+        for machine in itertools.islice(itertools.cycle(machines), int(2 * ALERT_WITHIN_S / interval_s)):
+            threading.Thread(target=one, args=[machine], daemon=True).start()
+            time.sleep(interval_s)
+
+    threading.Thread(target=repeat, daemon=True).start()
+    return successes
+
+
+def observe(grants, healthy):
+    began = time.monotonic()
+    time.sleep(PHASE_S)
+
+    def gaps(times):
+        return list(itertools.pairwise([began, *sorted(at for at in times if at > began), time.monotonic()]))
+
+    def contradicts(times, others):
+        # Both kinds of response return together when an outage ends, in any order.
+        return any(start + GRACE_S < at < end - 2 for start, end in gaps(times) for at in others)
+
+    lengths = [end - start for start, end in gaps(grants)]
+    return {
+        "gap_s": round(max(lengths), 2),
+        "grants": len(lengths) - 1,
+        "serves": lengths[-1] < PHASE_S / 2,
+        "healthy_without_grants": contradicts(grants, healthy),
+        "grants_without_health": contradicts(healthy, grants),
+    }
+
+
+def start_prometheus(machines):
+    job = {
+        "job_name": "evermind",
+        "scheme": "https",
+        "tls_config": {"insecure_skip_verify": True},
+        "authorization": {"credentials": METRICS_TOKEN},
+        "static_configs": [{"targets": [f"{machine.client_ip}:7600" for machine in machines]}],
+    }
+    intervals = {"scrape_interval": "15s", "evaluation_interval": "15s"}
+    config = {"global": intervals, "rule_files": [str(RULES)], "scrape_configs": [job]}
+    Path("prometheus.yml").write_text(json.dumps(config))
+    flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--web.listen-address=127.0.0.1:9090"]
+    subprocess.Popen(["prometheus", *flags], stderr=subprocess.DEVNULL)
+    assert until(lambda: len(query("up==1")) == len(machines), 60), "Prometheus does not scrape the nodes"
+
+
+def query(expression):
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:9090/api/v1/query?query={expression}") as response:
+            return [series["metric"] for series in json.load(response)["data"]["result"]]
+    except OSError:
+        return []
+
+
+def first_alerts(system):
+    began = time.monotonic()
+    firing = until(lambda: query('ALERTS{alertstate="firing"}'), ALERT_WITHIN_S)
+    after_s = round(time.monotonic() - began)
+    findings = json.loads(system.command("doctor", "--json", check=False))
+    return {
+        "alerts": sorted({alert["alertname"] for alert in firing}),
+        "after_s": after_s,
+        "doctor": [finding["message"] for finding in findings if finding["severity"] in ("warning", "error")],
+    }
+
+
+def main(mode, name, fault, target):
+    create_networks()
+    machines = [Machine(number) for number in (1, 2, 3)]
+    system = SYSTEMS[name](machines)
+    system.start()
+    assert until(lambda: all(map(system.is_healthy, machines)), 60), "the cluster does not start"
+    # A debug build checks its whole table after each entry, until the table has 64 records.
+    for number in range(64):
+        system.acquire(machines[0], str(number))
+    if mode == "alerts":
+        start_prometheus(machines)
+    grants = sample(machines, 0.1, lambda machine: system.acquire(machine, secrets.token_hex(250)))
+    healthy = sample(machines, 0.33, system.is_healthy)
+    assert until(lambda: len(grants) > 20, 30), "the cluster grants nothing before the fault"
+    leader = until(lambda: next(filter(system.is_leader, machines), None), 30)
+    follower = next(machine for machine in machines if machine is not leader)
+    apply, _ = FAULTS[fault]
+    apply({"leader": [leader], "follower": [follower], "all": machines}[target])
+    if mode == "alerts":
+        return first_alerts(system)
+    running = observe(grants, healthy)
+    # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
+    if target != "leader":
+        leader = next(filter(system.is_leader, machines), leader)
+    leader.process.kill()
+    return {"running": running, "crashed": observe(grants, healthy)}
+
+
+if __name__ == "__main__":
+    assert os.getpid() == 1, "run main.py instead"
+    print(json.dumps(main(*sys.argv[1:])))
