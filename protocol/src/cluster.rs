@@ -75,7 +75,7 @@ string_enum! {
 }
 
 string_enum! {
-    /// Whether the member is healthy, and if not, why.
+    /// The health of the member, or its problem.
     MemberState {
         /// The member is ready, responds to the leader, and has every entry that is older than 5 s.
         Healthy = "healthy",
@@ -279,7 +279,7 @@ pub struct MemberInfo {
     /// the responding node is the leader.
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub round_trip_ms: Option<u64>,
-    /// Whether the member is healthy.
+    /// The health of the member.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = MemberState::schema, required = true))]
     pub state: MemberState,

@@ -40,7 +40,7 @@ pub enum Role {
     Candidate,
 }
 
-/// Whether a member is healthy, and if not, why. A healthy member is ready, responds to the leader,
+/// The health of a member, or its problem. A healthy member is ready, responds to the leader,
 /// and has stored every entry that is older than [`LAG_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum MemberState {

@@ -119,7 +119,7 @@ impl HealthMonitor {
         let elapsed = hint
             .leader(self.replica.id)
             .map_or(Duration::ZERO, |_| CHECK_EVERY);
-        // This node's own operations outlive a term. A leader also answers for those of the others.
+        // This node's own operations outlive a term. A leader also answers for all entries.
         let newest = self.writer.lock().newest_sequence();
         let own = operations.observe(
             health.last_own_write.load(Ordering::Relaxed),

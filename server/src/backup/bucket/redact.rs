@@ -26,7 +26,7 @@ pub(super) fn redact(text: &str) -> String {
 
 fn without(text: &str, secrets: &[String]) -> String {
     let mut words: Vec<_> = text.split(' ').collect();
-    // The first URL is that of the request. Its path may be long, but only a query has credentials.
+    // The first URL belongs to the request. Its path may be long, but only a query has credentials.
     let request = words.iter().position(|word| word.starts_with("http"));
     let is_dump = words
         .windows(SHARED_BYTES)

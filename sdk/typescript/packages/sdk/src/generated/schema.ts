@@ -2867,7 +2867,7 @@ export interface components {
              */
             roundTripMs: number | null;
             /**
-             * @description Whether the member is healthy, and if not, why.
+             * @description The health of the member, or its problem.
              *
              *     - `healthy`: The member is ready, responds to the leader, and has every entry that is older than 5 s.
              *     - `unreachable`: The member has not responded to the leader for 3 s, or did not answer a probe.
