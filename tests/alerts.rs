@@ -34,7 +34,9 @@ impl Drop for Prometheus {
 impl Prometheus {
     fn start(cluster: &TestCluster, dir: &Path) -> Self {
         // `promtool` tests the alerts' `for` durations: see `alerts.test.yaml`. Here they are 2 s.
-        let rules = RULES.replace("for: 30s", "for: 2s");
+        let rules = RULES
+            .replace("for: 30s", "for: 2s")
+            .replace("for: 3m", "for: 2s");
         assert_ne!(rules, RULES);
         fs::write(dir.join("alerts.yaml"), rules).unwrap();
         let nodes: Vec<_> = cluster
