@@ -51,10 +51,8 @@ pub(in crate::peer) async fn dial(
 
     // 2. Each IP address that DNS returns.
     let mut error = ConnectionError::NoAddress;
-    let targets = endpoint
-        .connector
-        .resolve(address, limit.min(endpoint.config.dial))
-        .await;
+    let lookup_limit = limit.min(step_limit(endpoint, purpose));
+    let targets = endpoint.connector.resolve(address, lookup_limit).await;
     let targets = targets.unwrap_or_else(|lookup| {
         error = ConnectionError::Dns(lookup);
         Vec::new()
@@ -112,6 +110,17 @@ pub(in crate::peer) async fn dial(
     Ok(peer)
 }
 
+/// Returns the time limit of a DNS look-up, and of opening a TCP connection.
+fn step_limit(endpoint: &PeerEndpoint, purpose: Purpose) -> Duration {
+    if purpose == Purpose::Enrol {
+        // A failure ends an operator's bootstrap, so it must outlast one lost packet.
+        endpoint.config.handshake
+    } else {
+        // TCP repeats a lost SYN ever more rarely, so a new attempt is quicker than a longer wait.
+        endpoint.config.dial
+    }
+}
+
 /// Connects to `target`, an `ip:port` of the peer at `address`, and runs the handshake.
 pub(in crate::peer) async fn authenticate(
     endpoint: &PeerEndpoint,
@@ -120,8 +129,7 @@ pub(in crate::peer) async fn authenticate(
     node: NodeId,
     purpose: Purpose,
 ) -> Result<Authenticated, ConnectionError> {
-    // TCP repeats a lost SYN ever more rarely, so a new attempt is quicker than a longer wait.
-    let limit = endpoint.config.dial;
+    let limit = step_limit(endpoint, purpose);
     let stream = timeout(limit, endpoint.connector.connect(target.to_owned())).await;
     let stream = stream.map_err(|_| ConnectionError::TooSlow(limit))?;
     let stream = stream.map_err(ConnectionError::Connect)?;

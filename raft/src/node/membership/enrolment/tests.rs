@@ -3,13 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use evermind_storage::data_dir::{BootstrapPlan, DataDir, DiskHistory, Enrolment, PlannedMember};
 use evermind_storage::disk::RealDisk;
+use openraft::base::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::checks::{clocks, first_token, planned};
 use super::newcomer::Newcomer;
@@ -19,8 +22,8 @@ use crate::node::testing;
 use crate::node::waiting::Waiting;
 use crate::node::waiting::error::BootstrapError;
 use crate::peer::{
-    AddressBook, CertificateNames, Contact, EnrolReply, EnrolRequest, PeerEndpoint, Survey,
-    Surveyed,
+    AddressBook, CertificateNames, Connect, Contact, EnrolReply, EnrolRequest, PeerEndpoint,
+    PeerStream, Survey, Surveyed, ask,
 };
 
 const NOW_MS: u64 = 4_000_000_000_000;
@@ -165,4 +168,38 @@ fn first_tokens_rise_with_every_millisecond_and_exceed_32_bits() {
     assert!(tokens[0] > u32::MAX.into());
     assert!(tokens.windows(2).all(|pair| pair[1] - pair[0] >= 1_000));
     assert!(first_token(0, 0, 100 * NOW_MS).is_err());
+}
+
+/// A network that loses the first packet of each look-up and connection, and then refuses it.
+struct Lossy;
+
+const RETRANSMITTED_AFTER: Duration = Duration::from_millis(1_100);
+
+impl Connect for Lossy {
+    fn resolve<'a>(
+        &'a self,
+        _: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, io::Result<Vec<String>>> {
+        let found = (limit > RETRANSMITTED_AFTER).then(|| vec!["10.0.0.2:7610".to_owned()]);
+        Box::pin(async { found.ok_or(io::ErrorKind::TimedOut.into()) })
+    }
+
+    fn connect(&self, _: String) -> BoxFuture<'static, io::Result<PeerStream>> {
+        Box::pin(async {
+            sleep(RETRANSMITTED_AFTER).await;
+            Err(io::Error::other("the peer was reached"))
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_outlasts_a_lost_packet() {
+    let admission = Arc::<NoMembers>::default();
+    let mut endpoint = PeerEndpoint::new(testing::identity(), AddressBook::default(), admission);
+    endpoint.connector = Arc::new(Lossy);
+    let within = Duration::from_secs(5);
+    let asked = ask(&endpoint, "two:7610", &EnrolRequest::FullSurvey, within).await;
+    let error = asked.err().unwrap().to_string();
+    assert!(error.contains("the peer was reached"), "{error}");
 }
