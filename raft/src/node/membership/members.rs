@@ -294,22 +294,15 @@ impl Leader<'_> {
     fn look(&self, progress: &mut Progress) -> View {
         let now = Instant::now();
         let me = self.replica.id;
-        let (followed, last, membership) = {
+        let (followed, membership) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            let last = metrics.last_log_index.unwrap_or(0);
             let membership = Arc::clone(&metrics.membership_config);
-            (followed(&metrics, self.leadership), last, membership)
+            (followed(&metrics, self.leadership), membership)
         };
         let timing = self.terms.timing;
         let silence_max = timing.heartbeat + timing.election_min;
-        progress.observe(
-            now,
-            last,
-            &followed,
-            |node| self.unheard_for(node),
-            silence_max,
-        );
+        progress.observe(now, &followed, |node| self.unheard_for(node), silence_max);
         let membership = membership.membership();
         let (members, busy, cluster_version) = self.replica.read(|table| {
             let members: BTreeMap<_, _> = table.members().map(|m| (m.node, m.clone())).collect();

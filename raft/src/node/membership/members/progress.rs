@@ -1,53 +1,43 @@
 //! Tracks which nodes keep up with the leader.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use evermind_lock::command::NodeId;
 use tokio::time::Instant;
 
 use super::Followed;
+use crate::api::LAG_MAX;
 
 /// A node counts as caught up if it lags by at most this many log entries, or only by entries
 /// written within the last [`RECENT`].
-const LAG_MAX: u64 = 1_000;
+const LAG_ENTRIES_MAX: u64 = 1_000;
 const RECENT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Samples (time, last log index) of the leader's log, covering the last [`RECENT`].
-    log: VecDeque<(Instant, u64)>,
     keeping_up_since: BTreeMap<NodeId, Instant>,
     silences: BTreeMap<NodeId, Duration>,
 }
 
 impl Progress {
-    /// Records which followers keep up with the leader's log, whose last index is `last`.
+    /// Records which followers keep up with the leader's log.
     /// `unheard_for` gives the silence of a node that has not responded in this term.
     /// `silence_max` is the longest allowed gap between responses.
     pub(super) fn observe(
         &mut self,
         now: Instant,
-        last: u64,
         followed: &BTreeMap<NodeId, Followed>,
         unheard_for: impl Fn(NodeId) -> Duration,
         silence_max: Duration,
     ) {
-        self.log.push_back((now, last));
-        while self.log.get(1).is_some_and(|(at, _)| now - *at >= RECENT) {
-            self.log.pop_front();
-        }
-        let before = self.log.front().map_or(last, |(_, index)| *index);
-        let lag_max = LAG_MAX.max(last - before);
         self.keeping_up_since
             .retain(|node, _| followed.contains_key(node));
         self.silences.clear();
         for (node, followed) in followed {
             let silence = followed.silence.unwrap_or_else(|| unheard_for(*node));
             self.silences.insert(*node, silence);
-            // On a quiet cluster, a node that receives nothing stays within any number of entries.
-            let is_current = followed.lag <= lag_max && followed.lag_time < crate::api::LAG_MAX;
-            if followed.silence.is_some() && is_current && silence <= silence_max {
+            if followed.silence.is_some() && is_current(followed) && silence <= silence_max {
                 self.keeping_up_since.entry(*node).or_insert(now);
             } else {
                 self.keeping_up_since.remove(node);
@@ -72,6 +62,13 @@ impl Progress {
     }
 }
 
+fn is_current(followed: &Followed) -> bool {
+    // On a quiet cluster, a node that receives nothing stays within any number of entries.
+    let lacks_few = followed.lag <= LAG_ENTRIES_MAX && followed.lag_time < LAG_MAX;
+    let lacks_only_recent = followed.has_term && followed.lag_time < RECENT;
+    lacks_few || lacks_only_recent
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,7 +87,7 @@ mod tests {
                 silence,
                 ..Followed::default()
             };
-            progress.observe(now, 5_000, &[(2, followed)].into(), |_| MS, 375 * MS);
+            progress.observe(now, &[(2, followed)].into(), |_| MS, 375 * MS);
             progress.kept_up_for(10_000 * MS, now).contains(&2)
         };
         assert!(!at(0, 0, Duration::ZERO));
@@ -105,19 +102,22 @@ mod tests {
 
     #[test]
     fn on_a_busy_cluster_the_newest_entries_do_not_count() {
-        let begin = Instant::now();
-        let mut progress = Progress::default();
-        for step in 0..=50_u32 {
-            let (now, last) = (begin + step * 250 * MS, u64::from(step) * 10_000);
-            let followed = Followed {
-                lag: 20_000,
-                silence: Some(MS),
-                ..Followed::default()
-            };
-            progress.observe(now, last, &[(2, followed)].into(), |_| MS, 375 * MS);
-        }
-        let ready = progress.kept_up_for(10_000 * MS, begin + 12_500 * MS);
-        assert!(ready.contains(&2));
+        let busy = Followed {
+            lag: 20_000,
+            lag_time: 250 * MS,
+            has_term: true,
+            ..Followed::default()
+        };
+        assert!(is_current(&busy));
+        assert!(!is_current(&Followed {
+            lag_time: RECENT,
+            ..busy
+        }));
+        // A new leader counts the age of all earlier entries from its election.
+        assert!(!is_current(&Followed {
+            has_term: false,
+            ..busy
+        }));
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
             silence: None,
             ..Followed::default()
         };
-        progress.observe(Instant::now(), 5, &[(2, followed)].into(), |_| MS, 375 * MS);
+        progress.observe(Instant::now(), &[(2, followed)].into(), |_| MS, 375 * MS);
         assert!(progress.live().is_empty());
     }
 }
