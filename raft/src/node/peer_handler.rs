@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use evermind_advice::history::Coverage;
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::data_dir::LocalMember;
 use evermind_storage::entry::LogIdRecord;
+use evermind_storage::log::VoteWrite;
 use evermind_storage::state_machine::{
     SNAPSHOT_BYTES_MAX, SnapshotFile, SnapshotReceiver, SnapshotStore,
 };
@@ -22,6 +22,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::consensus::Raft;
@@ -46,6 +47,7 @@ pub(crate) struct Handler {
     pub(crate) endpoint: Arc<PeerEndpoint>,
     pub(crate) histories: Arc<HistoryStore>,
     pub(crate) own: Arc<LocalMember>,
+    pub(crate) vote_writes: watch::Receiver<VoteWrite>,
 }
 
 /// Maximum wait for this node's history to reach the entry that a peer asks for.
@@ -176,7 +178,7 @@ impl PeerHandler for Handler {
                 return Err(unable("the candidate accepts no connections"));
             }
             // A new term would void the vote before its candidate has received it.
-            if self.state.leadership.is_saving_vote.load(Ordering::Relaxed) {
+            if *self.vote_writes.borrow() == VoteWrite::Pending {
                 return Err(unable("a vote is being written"));
             }
             let response = self.raft.pre_vote(request).await.map_err(unable);

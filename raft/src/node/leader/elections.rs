@@ -8,7 +8,6 @@
 //! node would interrupt an election before it could end. So a node backs off after each vote.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use evermind_storage::log::VoteWrite;
@@ -53,9 +52,6 @@ impl Elections {
                 backoff_until = Instant::now() + self.backoff_after(vote);
             }
             let is_saving = vote == VoteWrite::Pending;
-            leadership
-                .is_saving_vote
-                .store(is_saving, Ordering::Relaxed);
             // Once the term has a commit, the next failover must not wait.
             let is_undecided =
                 matches!(vote, VoteWrite::Synced { term, .. } if term > self.applied_term());

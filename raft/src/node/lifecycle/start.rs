@@ -114,6 +114,7 @@ impl Node {
             endpoint: Arc::clone(&endpoint),
             histories: Arc::clone(&histories),
             own: Arc::clone(&own),
+            vote_writes: storage.log.watch_vote_writes(),
         });
         let bootstrap = bootstrap(&config, &dir, environment.first_cluster_version);
         let bootstrap_key = config.bootstrap_key.as_ref().map(|(key, _)| *key);

@@ -1,6 +1,6 @@
 //! This node's view of the leader, and the conditions that keep it from serving or leading.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use evermind_lock::command::NodeId;
 use tokio::sync::{Notify, watch};
@@ -40,8 +40,6 @@ pub(crate) struct Leadership {
     pub(crate) stopping: watch::Sender<bool>,
     /// Set when this node has stepped down because it committed nothing.
     pub(crate) abstention: watch::Sender<Option<Abstention>>,
-    /// True while a vote is being written to disk.
-    pub(crate) is_saving_vote: AtomicBool,
     pub(crate) health: Health,
 }
 
