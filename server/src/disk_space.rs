@@ -26,7 +26,7 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
         checks.tick().await;
         let path = data_dir.clone();
         // A network file system may block.
-        let free = tokio::task::spawn_blocking(move || free_bytes(&path)).await;
+        let free = tokio::task::spawn_blocking(move || RealDisk.free_bytes(&path)).await;
         let Ok(Some(free_bytes)) = free else { continue };
         gauges.set_disk_free(free_bytes);
         if free_bytes >= LOW_BYTES {
@@ -44,21 +44,5 @@ pub(crate) async fn watch(data_dir: PathBuf, gauges: Arc<Gauges>) {
             );
         }
         low_for += 1;
-    }
-}
-
-/// Returns the bytes available to this process at `path`, or `None` if that is unknown.
-pub fn free_bytes(path: &std::path::Path) -> Option<u64> {
-    RealDisk.free_bytes(path)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_free_space_of_a_directory_is_known() {
-        assert!(free_bytes(&std::env::temp_dir()).is_some_and(|bytes| bytes > 0));
-        assert_eq!(free_bytes("/no/such/place".as_ref()), None);
     }
 }

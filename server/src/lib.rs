@@ -23,7 +23,6 @@ mod unwritable;
 
 pub use self::config::LocalNode;
 pub use self::config::check::check_settings;
-pub use self::disk_space::free_bytes;
 pub use self::open_files::connections_max;
 pub use self::serve::succession::check_succession;
 pub use self::serve::{Args, Environment, run};

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use evermind_server::tls::{Certificate, Chain};
-use evermind_server::{check_settings, connections_max, free_bytes};
+use evermind_server::{check_settings, connections_max};
 use evermind_storage::data_dir::DataDir;
-use evermind_storage::disk::{DryRunDisk, RealDisk};
+use evermind_storage::disk::{Disk as _, DryRunDisk, RealDisk};
 use evermind_storage::preflight;
 use nix::sys::resource::{Resource, getrlimit};
 
@@ -75,7 +75,7 @@ fn identity(dir: &Path) -> Finding {
 
 fn room(dir: &Path) -> Finding {
     const CHECK: &str = "disk space";
-    match free_bytes(dir) {
+    match RealDisk.free_bytes(dir) {
         Some(free) => of_free(free, dir),
         None => Finding::error(
             CHECK,

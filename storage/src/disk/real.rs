@@ -138,4 +138,10 @@ mod tests {
         let mode = fs::metadata(dir).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{mode:o}");
     }
+
+    #[test]
+    fn the_free_space_of_a_missing_directory_is_unknown() {
+        assert!(RealDisk.free_bytes(&std::env::temp_dir()) > Some(0));
+        assert_eq!(RealDisk.free_bytes("/no/such/place".as_ref()), None);
+    }
 }
