@@ -4,6 +4,7 @@ mod backup;
 mod checkpoint;
 mod counters;
 mod data_dir;
+mod full_disk;
 mod largest_state;
 mod marks;
 mod open;
