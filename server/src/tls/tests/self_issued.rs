@@ -76,3 +76,19 @@ fn the_key_selects_its_ca_and_may_be_in_sec_1() {
             .contains("none of")
     );
 }
+
+#[test]
+fn a_start_before_the_ca_is_valid_blames_the_clock() {
+    let key = KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_before = (SystemTime::now() + Duration::from_hours(24)).into();
+    let ca = CertifiedKey {
+        certificate: params.self_signed(&key).unwrap().pem(),
+        key: key.serialize_pem(),
+    };
+    let opened = Credentials::open(Source::SelfIssued(settings(&ca)));
+    let failure = opened.err().unwrap();
+    assert!(failure.message.contains("clock shows"), "{failure:?}");
+    assert!(failure.hint.unwrap().starts_with("set the clock"));
+}
