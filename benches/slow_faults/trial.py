@@ -15,7 +15,11 @@ from machine import FAULTS, Machine, create_networks
 from systems import METRICS_TOKEN, SYSTEMS
 
 RULES = Path(__file__).resolve().parents[2] / "deploy/observe/alerts.yaml"
-PHASE_S = 30
+# The queues of an overloaded link hide a collapse for about half a minute.
+RUNNING_S = 90
+CRASHED_S = 30
+# A cluster with a longer gap between two grants counts as stopped.
+GAP_S_MAX = 15
 # A health check may take this long to notice a change.
 GRACE_S = 10
 ALERT_WITHIN_S = 200
@@ -45,9 +49,9 @@ def sample(machines, interval_s, attempt):
     return successes
 
 
-def observe(grants, healthy):
+def observe(grants, healthy, duration_s):
     began = time.monotonic()
-    time.sleep(PHASE_S)
+    time.sleep(duration_s)
 
     def gaps(times):
         return list(itertools.pairwise([began, *sorted(at for at in times if at > began), time.monotonic()]))
@@ -60,7 +64,7 @@ def observe(grants, healthy):
     return {
         "gap_s": round(max(lengths), 2),
         "grants": len(lengths) - 1,
-        "serves": lengths[-1] < PHASE_S / 2,
+        "serves": max(lengths) < GAP_S_MAX,
         "healthy_without_grants": contradicts(grants, healthy),
         "grants_without_health": contradicts(healthy, grants),
     }
@@ -122,12 +126,12 @@ def main(mode, name, fault, target):
     apply({"leader": [leader], "follower": [follower], "all": machines}[target])
     if mode == "alerts":
         return first_alerts(system)
-    running = observe(grants, healthy)
+    running = observe(grants, healthy, RUNNING_S)
     # If the faulty leader was replaced, a crash of its successor would repeat the row "follower".
     if target != "leader":
         leader = next(filter(system.is_leader, machines), leader)
     leader.process.kill()
-    return {"running": running, "crashed": observe(grants, healthy)}
+    return {"running": running, "crashed": observe(grants, healthy, CRASHED_S)}
 
 
 if __name__ == "__main__":
