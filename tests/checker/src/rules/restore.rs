@@ -44,7 +44,11 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
         }
     }
     let records = &resolved.records;
-    let grants = grants(&resolved, ClockBound::EXACT);
+    let mut relied_on = resolved.clone();
+    relied_on
+        .records
+        .retain(|record| !extends_released_grant(record, records, restore));
+    let grants = grants(&relied_on, ClockBound::EXACT);
     let mut verdict = counts(history);
     verdict.violations = mutual_exclusion::check(&grants);
     let violations = &mut verdict.violations;
@@ -109,6 +113,25 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
         }
     }
     verdict
+}
+
+/// Returns `true` if the restored cluster has extended a grant that its client released before the
+/// restore. The client meant a later grant of the same uuid, so it does not rely on the reply.
+fn extends_released_grant(extend: &Record, records: &[Record], restore: &Restore) -> bool {
+    let Reply::Extended { token: extended, .. } = extend.reply else {
+        return false;
+    };
+    let own = records
+        .iter()
+        .filter(|record| (&record.key, &record.uuid) == (&extend.key, &extend.uuid));
+    let granted = own
+        .clone()
+        .find(|record| matches!(record.reply, Reply::Granted { token, .. } if token == extended));
+    let Some(granted) = granted.filter(|_| extend.invoked > restore.started) else {
+        return false;
+    };
+    own.filter(|record| record.op == Op::Release)
+        .any(|release| (granted.returned..restore.started).contains(&release.invoked))
 }
 
 /// Returns `true` if the client of `extend` has held `grant` since before the backup.

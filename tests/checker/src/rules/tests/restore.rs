@@ -44,6 +44,20 @@ fn requests_that_the_lost_cluster_never_answered_excuse_no_later_grant() {
 }
 
 #[test]
+fn a_restored_grant_does_not_lengthen_the_lease_that_its_client_gave_up() {
+    let with_lease = |lease_ms| {
+        let script = Script::new()
+            .grant("a", (50, 51), 1, lease_ms)
+            .grant("b", (125, 126), 2, 10)
+            .release("a", (140, 141))
+            .grant("a", (150, 151), 3, 100);
+        broken(&script.extend("a", (210, 211), 1, 50))
+    };
+    assert_eq!(with_lease(70), []);
+    assert_eq!(with_lease(80), [Check::MutualExclusion]);
+}
+
+#[test]
 fn only_a_grant_from_after_the_backup_may_be_lost() {
     let lost = |granted_ms| {
         let script = Script::new().grant("a", (granted_ms, granted_ms + 1), 1, 500);
