@@ -115,6 +115,9 @@ pub(crate) struct Followed {
     pub(crate) lag_time: Duration,
     /// True if the follower has stored an entry of this term. Earlier entries have no known age.
     has_term: bool,
+    /// True if the follower has stepped down for lack of progress, and this term is too young for
+    /// its lag to show whether the cause remains.
+    is_suspect: bool,
     /// The state that the follower has last reported about itself.
     reported: Option<MemberState>,
     /// Time since the follower last responded to this leader; `None` if it has not responded in
@@ -125,7 +128,7 @@ pub(crate) struct Followed {
 impl Followed {
     /// Combines the leader's view of a follower with the follower's own.
     pub(crate) fn state(&self) -> MemberState {
-        let is_lagging = !self.has_term || self.lag_time >= LAG_MAX;
+        let is_lagging = !self.has_term || self.is_suspect || self.lag_time >= LAG_MAX;
         evermind_lock::mutant!(HeartbeatsMeanHealth: if self.silence.is_some_and(|silence| silence < SILENCE_MAX) { return MemberState::Healthy; });
         match self.reported {
             _ if self.silence.is_none_or(|silence| silence >= SILENCE_MAX) => {
@@ -145,6 +148,10 @@ pub(crate) fn followed(
 ) -> BTreeMap<NodeId, Followed> {
     let last = metrics.last_log_index.unwrap_or(0);
     let heard = |node: &NodeId| metrics.heartbeat.as_ref()?.get(node)?.as_ref();
+    let health = &leadership.health;
+    let age_after = |index| health.entry_ages.lock().lag(index, Instant::now());
+    // The first entry that a follower cannot receive may come some seconds after the election.
+    let is_young_term = age_after(0) < 2 * LAG_MAX;
     let nodes = metrics.replication.iter().flatten();
     let followed = nodes.filter(|(node, _)| **node != metrics.id);
     let followed = followed.map(|(node, matched)| {
@@ -152,13 +159,10 @@ pub(crate) fn followed(
         let matched = matched.map_or(0, |id| id.index);
         let followed = Followed {
             lag: last.saturating_sub(matched),
-            lag_time: leadership
-                .health
-                .entry_ages
-                .lock()
-                .lag(matched, Instant::now()),
+            lag_time: age_after(matched),
             has_term,
-            reported: leadership.health.reported(*node),
+            is_suspect: is_young_term && health.declines_leadership(*node),
+            reported: health.reported(*node),
             silence: heard(node).map(|heard| heard.elapsed()),
         };
         (*node, followed)

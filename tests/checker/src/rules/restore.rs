@@ -118,7 +118,10 @@ pub fn check_restore(history: &History, restore: &Restore) -> Verdict {
 /// Returns `true` if the restored cluster has extended a grant that its client released before the
 /// restore. The client meant a later grant of the same uuid, so it does not rely on the reply.
 fn extends_released_grant(extend: &Record, records: &[Record], restore: &Restore) -> bool {
-    let Reply::Extended { token: extended, .. } = extend.reply else {
+    let Reply::Extended {
+        token: extended, ..
+    } = extend.reply
+    else {
         return false;
     };
     let own = records

@@ -133,6 +133,23 @@ fn a_follower_whose_entries_do_not_arrive_is_not_healthy() {
 }
 
 #[test]
+fn a_leader_that_stepped_down_is_not_healthy_until_its_link_works() {
+    let mut cluster = Cluster::start();
+    let old = cluster.leader;
+    for other in &cluster.followers {
+        cluster.world.net.change(*other, old, black_hole);
+    }
+    let successor = |cluster: &Cluster| cluster.world.leader().filter(|id| *id != old);
+    assert!(cluster.within(20, |cluster| successor(cluster).is_some()));
+    let tolerates_a_stop = |cluster: &Cluster| {
+        successor(cluster).is_some_and(|id| cluster.status(id).failure_tolerance() == Some(1))
+    };
+    assert!(!cluster.within(12, tolerates_a_stop));
+    cluster.change_links(old, |link| link.segment_bytes_max = None);
+    assert!(cluster.within(10, tolerates_a_stop));
+}
+
+#[test]
 fn no_node_is_ready_while_nothing_commits() {
     let mut cluster = Cluster::start();
     for id in NODES {
