@@ -12,7 +12,8 @@
 
 use bincode::de::read::{Reader as _, SliceReader};
 use bincode::de::{BorrowDecode as _, Decoder as _, DecoderImpl};
-use bincode::error::DecodeError;
+use bincode::enc::write::Writer;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::serde::BorrowCompat;
 use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_MAX};
 use serde::Serialize;
@@ -137,6 +138,19 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     encode_into(value, &mut out);
     out
+}
+
+/// Passes the encoding of `value` to `write` in pieces, without a buffer and without a version byte.
+pub fn encode_unversioned<T: Serialize>(value: &T, write: impl FnMut(&[u8])) {
+    struct Pieces<F>(F);
+    impl<F: FnMut(&[u8])> Writer for Pieces<F> {
+        fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+            (self.0)(bytes);
+            Ok(())
+        }
+    }
+    bincode::serde::encode_into_writer(value, Pieces(write), config::<VALUE_BYTES_MAX>())
+        .expect("stored types always encode with bincode");
 }
 
 /// Decodes one value. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
