@@ -73,7 +73,8 @@ impl QueuedAcquire {
             is_held_off: false,
         };
         // The server generates the jitter for each request, so a wait with jitter cannot be split.
-        let in_parts = queued.acquire.retry_jitter_ms == 0 && wait > queued.server_wait_max();
+        let in_parts =
+            queued.acquire.wait().retry_jitter_ms == 0 && wait > queued.server_wait_max();
         let call = if in_parts {
             queued.next_call(now)
         } else {

@@ -3,8 +3,11 @@
 //! The request is a JSON array of [`BatchOperation`]. The response is an array of [`BatchResult`],
 //! in the same order.
 
-use serde::{Deserialize, Serialize};
+use serde::de::value::StrDeserializer;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+
+use crate::request_fields::Text;
 
 /// The maximum number of operations in one batch.
 pub const BATCH_OPERATIONS_MAX: usize = 256;
@@ -36,6 +39,7 @@ pub enum BatchOp {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BatchOperation<B = Value, S = String> {
     /// The type of the operation.
+    #[serde(deserialize_with = "op")]
     pub op: BatchOp,
     /// The body of the single request: an `AcquireRequest`, `ExtendRequest`, `ReleaseRequest` or
     /// `SessionIdRequest`.
@@ -54,6 +58,11 @@ pub struct BatchOperation<B = Value, S = String> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub idempotency_key: Option<S>,
+}
+
+/// Accepts only a string. A derived enum also accepts an object such as `{"acquire":null}`.
+fn op<'de, D: Deserializer<'de>>(input: D) -> Result<BatchOp, D::Error> {
+    BatchOp::deserialize(StrDeserializer::new(&Text::deserialize(input)?))
 }
 
 /// The result of one operation of a batch: the status, body and headers of the response to the

@@ -32,6 +32,7 @@ mod lock_requests;
 mod lock_responses;
 mod metadata;
 mod problem;
+mod request_fields;
 #[cfg(feature = "openapi")]
 mod schema;
 mod sessions;
@@ -57,6 +58,7 @@ pub use lock_requests::*;
 pub use lock_responses::*;
 pub use metadata::*;
 pub use problem::*;
+pub use request_fields::Text;
 pub use sessions::*;
 pub use statistics::*;
 pub use trust_rules::*;

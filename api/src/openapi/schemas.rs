@@ -1,16 +1,15 @@
 //! The schemas of request and response bodies.
 
-use evermind_lock::limits::WINDOW_MS_MAX;
 use evermind_protocol as protocol;
 use evermind_protocol::Code;
 use serde_json::Value;
 use utoipa::openapi::schema::{
-    ArrayBuilder, KnownFormat, Object, OneOfBuilder, Schema, SchemaFormat, SchemaType, Type,
+    ArrayBuilder, KnownFormat, Object, OneOfBuilder, Schema, SchemaFormat, Type,
 };
 use utoipa::openapi::{Ref, RefOr};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::request::parameters::{count, text};
+use crate::request::parameters::text;
 
 fn of<T: ToSchema>() -> (String, RefOr<Schema>) {
     (T::name().into_owned(), flat(T::schema()))
@@ -39,7 +38,7 @@ fn flat(schema: RefOr<Schema>) -> RefOr<Schema> {
 
 pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
     vec![
-        acquire_request(),
+        of::<protocol::AcquireRequest>(),
         of::<protocol::GrantConfig>(),
         of::<protocol::Grant>(),
         of::<protocol::ExtendRequest>(),
@@ -130,21 +129,6 @@ pub(super) fn schemas() -> Vec<(String, RefOr<Schema>)> {
         of::<protocol::LockHolder>(),
         of::<protocol::BlockingWaiter>(),
     ]
-}
-
-/// Adds `wait`, which the Rust type lacks: it always sends the retry fields, which 0.2.0 accepts.
-fn acquire_request() -> (String, RefOr<Schema>) {
-    let (name, mut schema) = of::<protocol::AcquireRequest>();
-    let wait = count(
-        "Instead of `retryAttempts`, `retryDelay` and `retryJitter`: the maximum time to wait for \
-        the lock, up to 600000 ms, or 60000 ms with `keys`. With 0 the request fails immediately if \
-        the lock is held.")
-    .schema_type(SchemaType::from_iter([Type::Integer, Type::Null]))
-    .maximum(Some(WINDOW_MS_MAX));
-    if let RefOr::T(Schema::Object(request)) = &mut schema {
-        request.properties.insert("wait".to_owned(), wait.into());
-    }
-    (name, schema)
 }
 
 fn batch(element: &str, about: &str) -> RefOr<Schema> {
