@@ -3,16 +3,16 @@
 
 pub(crate) mod accounts;
 pub(crate) mod admin_tokens;
-pub(crate) mod claim;
+mod claim;
 pub(crate) mod cluster;
 pub(crate) mod dates;
 pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod events;
-pub(crate) mod fields;
 pub(crate) mod idempotency;
 pub(crate) mod ids;
 mod lease;
+mod lock_keys;
 pub(crate) mod lock_replies;
 pub(crate) mod lock_requests;
 pub(crate) mod lock_statistics;

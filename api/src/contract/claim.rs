@@ -1,53 +1,115 @@
-//! Reads the options of an acquire: mode, permits, session and lock delay.
+//! Validates the keys, mode, lifetime and options of an acquire.
 
-use evermind_lock::command::SessionId;
-use evermind_lock::limits::PERMITS_MAX;
-use evermind_protocol::Mode;
+use evermind_lock::claim::{Claim, Lifetime, LockMode};
+use evermind_lock::command::{Description, LockKeys};
+use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY};
+use evermind_lock::names::Owner;
+use evermind_protocol::{AcquireRequest, Mode, Text};
+use serde_json::value::RawValue;
 
-use super::fields::Fields;
+use super::accounts::optional_name;
 use super::ids::parse_session;
+use super::lock_keys::{key_or_keys, key_set};
 use super::problem::Problem;
+use super::{lease, metadata};
 
-pub(crate) const MODE: &str = "mode";
-pub(crate) const PERMITS: &str = "permits";
-pub(crate) const LIMIT: &str = "limit";
-pub(crate) const MAX_HOLD: &str = "maxHold";
-pub(crate) const LOCK_DELAY: &str = "lockDelay";
-pub(crate) const SESSION: &str = "session";
+const LEASE_MS_DEFAULT: u64 = 10_000;
 
-/// Reads the lock mode. Never returns [`Mode::Other`].
-pub(crate) fn mode<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<Mode>, Problem> {
-    let text = fields.optional_text(MODE, &"exclusive or shared")?;
-    match text.as_deref() {
-        None => Ok(None),
-        Some("exclusive") => Ok(Some(Mode::Exclusive)),
-        Some("shared") => Ok(Some(Mode::Shared)),
-        Some(_) => Err(Problem::invalid("mode must be exclusive or shared")),
-    }
+type Request<'a> = AcquireRequest<Text<'a>, &'a RawValue>;
+
+pub(super) fn read(request: &Request<'_>) -> Result<Claim, Problem> {
+    let keys = keys(request)?;
+    let lifetime = lifetime(request)?;
+    let mode = mode(request)?;
+    check_combination(request, mode, lifetime)?;
+    let read_metadata = |sent: &RawValue| metadata::read("metadata", sent.get());
+    Ok(Claim {
+        keys,
+        is_pool: request.any_of.is_some(),
+        is_hold: request.hold,
+        mode,
+        lifetime,
+        max_hold_ms: request.max_hold_ms,
+        lock_delay_ms: request.lock_delay_ms.unwrap_or(0),
+        description: Description {
+            owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,
+            metadata: request.metadata.map(read_metadata).transpose()?,
+        },
+    })
 }
 
-/// Reads the `session` field of an acquire, which cannot be combined with `lease`.
-pub(crate) fn session<const N: usize>(
-    fields: &Fields<'_, N>,
-    lease_ms: Option<u64>,
-) -> Result<Option<SessionId>, Problem> {
-    let Some(text) = fields.optional_text(SESSION, &"the id of a session")? else {
-        return Ok(None);
+fn keys(request: &Request<'_>) -> Result<LockKeys, Problem> {
+    let Some(members) = &request.any_of else {
+        return key_or_keys(request.key.as_deref(), request.keys.as_deref());
     };
-    if lease_ms.is_some() {
+    if request.key.is_some() || request.keys.is_some() {
         return Err(Problem::invalid(
-            "`lease` and `session` cannot be combined, nor can `noExpiry` and `session`: a lock with a session is held until the session expires",
+            "`anyOf` cannot be combined with `key` or `keys`: send one of them",
         ));
     }
-    let id = parse_session(&text);
-    let id = id.ok_or_else(|| Problem::invalid("session must be a session id (evs_…)"))?;
-    Ok(Some(id))
+    key_set("anyOf", members).map(LockKeys::MultiKey)
 }
 
-pub(crate) fn count<const N: usize>(
-    fields: &Fields<'_, N>,
-    name: &str,
-) -> Result<Option<u32>, Problem> {
-    let count = fields.optional_number(name, 1..=PERMITS_MAX.into())?;
-    Ok(count.map(|count| u32::try_from(count).expect("the count is at most PERMITS_MAX")))
+fn lifetime(request: &Request<'_>) -> Result<Lifetime, Problem> {
+    let lease_ms = lease::read(request.lease_ms, request.no_expiry)?;
+    match (lease_ms, &request.session) {
+        (_, None) => Ok(Lifetime::Lease {
+            ms: lease_ms.unwrap_or(LEASE_MS_DEFAULT),
+        }),
+        (None, Some(session)) => parse_session(session)
+            .map(Lifetime::Session)
+            .ok_or_else(|| Problem::invalid("session must be a session id (evs_…)")),
+        (Some(_), Some(_)) => Err(Problem::invalid(
+            "`lease` and `session` cannot be combined, nor can `noExpiry` and `session`: a lock with a session is held until the session expires",
+        )),
+    }
+}
+
+/// Returns the lock mode that `mode`, `limit` and `permits` describe.
+fn mode(request: &Request<'_>) -> Result<LockMode, Problem> {
+    let permits = request.permits.unwrap_or(1);
+    match (&request.mode, request.limit) {
+        (Some(Mode::Other(_)), _) => Err(Problem::invalid("mode must be exclusive or shared")),
+        (Some(Mode::Shared), _) => Ok(LockMode::Shared),
+        (_, None) => Ok(LockMode::Exclusive),
+        (_, Some(limit)) => Ok(LockMode::Permits { permits, limit }),
+    }
+}
+
+/// Rejects conflicting options, such as `permits` without `limit`.
+fn check_combination(
+    request: &Request<'_>,
+    mode: LockMode,
+    lifetime: Lifetime,
+) -> Result<(), Problem> {
+    let is_exclusive = mode == LockMode::Exclusive;
+    let has_delay = request.lock_delay_ms.is_some_and(|ms| ms > 0);
+    let has_session = request.session.is_some();
+    let lease_ms = lifetime.lease_ms();
+    let why = if request.any_of.is_some() && (!is_exclusive || request.permits.is_some()) {
+        "`anyOf` supports only exclusive locks: omit `mode`, `limit` and `permits`"
+    } else if request.keys.is_some() && (!is_exclusive || has_delay) {
+        "`keys` supports only exclusive locks without a lock delay: omit `mode`, `limit` and `lockDelay`"
+    } else if mode == LockMode::Shared && request.limit.is_some() {
+        "`mode: shared` cannot be combined with `limit`, which makes the key a semaphore"
+    } else if request.permits.is_some() && request.limit.is_none() {
+        "`permits` requires `limit`, the semaphore's total number of permits"
+    } else if request.permits > request.limit {
+        "`permits` must be at most `limit`"
+    } else if has_delay && !is_exclusive {
+        "lockDelay applies only to exclusive locks"
+    } else if request.hold && (!is_exclusive || has_session) {
+        "`hold` supports only exclusive locks without a session: omit `mode`, `limit` and `session`"
+    } else if lease_ms > LEASE_MS_MAX && !is_exclusive {
+        "`noExpiry` and a `lease` above 24 h support only exclusive locks: omit `mode` and `limit`"
+    } else if lease_ms == NO_EXPIRY && request.max_hold_ms.is_some() {
+        "`noExpiry` and `maxHold` cannot be combined: send `lease` instead"
+    } else if !has_session && request.max_hold_ms.is_some_and(|ms| ms < lease_ms) {
+        return Err(Problem::invalid(format!(
+            "maxHold must be at least the lease, which is {lease_ms} ms"
+        )));
+    } else {
+        return Ok(());
+    };
+    Err(Problem::invalid(why))
 }

@@ -1,32 +1,90 @@
-//! Deserializes admin request bodies and query strings with serde.
+//! Deserializes request bodies and query strings.
 //!
 //! `serde_json` reports errors with Rust type names, and quotes the offending value, which may be a
-//! secret. This deserializer names the field and the expected type instead. It recurses only as deep
-//! as the request's type.
+//! secret. Every error is therefore worded by our own deserializer, which is slower.
+
+mod deserializer;
+mod error;
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Deserializer as _};
 
-use super::fields::{Fields, SOFT_FAIL, echo};
+use self::deserializer::{Entries, Object};
+pub(crate) use self::deserializer::{Source, percent_decode};
+use self::error::Error;
+pub(crate) use self::error::echo;
 use super::problem::Problem;
 
 /// Parses a JSON body. If it sets `softFail`, errors in its fields get HTTP status 200.
 pub(crate) fn body<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Problem> {
-    let soft_fail = Fields::parse(bytes, &[SOFT_FAIL])?.soft_fail()?;
-    object(bytes, Source::Body).map_err(|problem| problem.soften(soft_fail))
+    softened(bytes, Source::Body)
 }
 
-/// Like [`body`], but errors never quote the body, because any field might contain a secret.
+/// Parses a JSON body without ever quoting it in an error, because any field might contain a secret.
+/// If it sets `softFail`, errors in its fields get HTTP status 200.
 pub(crate) fn body_with_secrets<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Problem> {
-    let fields = Fields::parse(bytes, &[SOFT_FAIL]).map_err(|_| not_an_object())?;
-    let invalid = |_| Problem::invalid("softFail must be true or false, and appear only once");
-    let soft_fail = fields.soft_fail().map_err(invalid)?;
-    object(bytes, Source::SecretBody).map_err(|problem| problem.soften(soft_fail))
+    softened(bytes, Source::SecretBody)
+}
+
+/// Parses a JSON object in one pass of `serde_json`. After `None`, [`body`] or [`object`] words the
+/// error.
+///
+/// `T` must not contain a derived struct or enum: `serde_json` would accept an array for the one,
+/// and an object for the other.
+pub(crate) fn fast<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    // A derived struct also accepts an array of its fields.
+    if !bytes.trim_ascii_start().starts_with(b"{") {
+        return None;
+    }
+    serde_json::from_str(str::from_utf8(bytes).ok()?).ok()
+}
+
+/// Parses a JSON object to which `softFail` does not apply.
+pub(crate) fn object<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+    source: Source,
+) -> Result<T, Problem> {
+    deserialize(entries(bytes, None, source)?.into_iter(), source)
+}
+
+/// Returns the names and the unparsed values of a JSON object, including duplicates. With `only`,
+/// skips the entries that have another name.
+pub(crate) fn entries<'a>(
+    bytes: &'a [u8],
+    only: Option<&'static str>,
+    source: Source,
+) -> Result<Vec<(String, &'a str)>, Problem> {
+    let invalid = |detail: String| match source {
+        Source::SecretBody => Problem::invalid("the body must be one JSON object"),
+        Source::Body | Source::Query => Problem::invalid(detail),
+    };
+    if bytes.is_empty() {
+        return Err(invalid(
+            "the body is empty; it must be a JSON object".into(),
+        ));
+    }
+    if bytes.starts_with(b"\xef\xbb\xbf") {
+        return Err(invalid(
+            "the body starts with a byte order mark; it must be a JSON object and nothing else"
+                .into(),
+        ));
+    }
+    let text = str::from_utf8(bytes);
+    let text = text.map_err(|error| invalid(format!("the body is not UTF-8: {error}")))?;
+    let mut json = serde_json::Deserializer::from_str(text);
+    let entries = json.deserialize_map(Entries { only });
+    let entries = entries.and_then(|entries| json.end().map(|()| entries));
+    entries.map_err(|error| {
+        // For a value of another type, the error quotes the whole value, which may be a secret.
+        invalid(if error.is_data() {
+            "the body must be one JSON object, not another JSON value".into()
+        } else {
+            format!("the body must be one JSON object: {error}")
+        })
+    })
 }
 
 pub(crate) fn query<'a, T: Deserialize<'a>>(query: Option<&'a str>) -> Result<T, Problem> {
@@ -51,263 +109,37 @@ pub(crate) fn in_range<T: PartialOrd + fmt::Display>(
     Err(Problem::invalid(detail))
 }
 
-/// Decodes percent-encoding strictly. Common libraries accept `%zz` and invalid UTF-8, which would
-/// select a different key.
-pub(super) fn percent_decode(text: &str) -> Option<String> {
-    let hex = |digit| u8::try_from(char::from(digit).to_digit(16)?).ok();
-    let mut bytes = text.bytes();
-    let mut decoded = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => hex(bytes.next()?)? << 4 | hex(bytes.next()?)?,
-            other => other,
-        });
+/// Reads `softFail` first, so that it also applies to errors in the fields before it. An invalid or
+/// duplicate `softFail` fails with HTTP status 400.
+fn softened<'a, T: Deserialize<'a>>(bytes: &'a [u8], source: Source) -> Result<T, Problem> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct SoftFail {
+        #[serde(default)]
+        soft_fail: bool,
     }
-    String::from_utf8(decoded).ok()
-}
-
-fn not_an_object() -> Problem {
-    Problem::invalid("the body must be one JSON object")
-}
-
-fn object<'a, T: Deserialize<'a>>(bytes: &'a [u8], source: Source) -> Result<T, Problem> {
-    let entries = serde_json::Deserializer::from_slice(bytes).deserialize_map(Entries);
-    deserialize(entries.map_err(|_| not_an_object())?.into_iter(), source)
+    let sent = entries(bytes, Some("softFail"), source)?;
+    let SoftFail { soft_fail } = deserialize(sent.into_iter(), source)?;
+    object(bytes, source).map_err(|problem| problem.soften(soft_fail))
 }
 
 fn deserialize<'a, T: Deserialize<'a>>(
     entries: impl Iterator<Item = (String, &'a str)>,
     source: Source,
 ) -> Result<T, Problem> {
-    let object = Object {
-        entries,
-        source,
-        current: Default::default(),
-    };
-    T::deserialize(MapAccessDeserializer::new(object)).map_err(|error| {
-        Problem::invalid(match (error, source) {
-            (Error::Invalid(detail), _) => detail,
+    let object = MapAccessDeserializer::new(Object::new(entries, source));
+    T::deserialize(object).map_err(|error| {
+        Problem::invalid(match (&error, source) {
             (Error::Unknown { name, allowed }, Source::Body) => {
                 format!("{name} is not a field of this request; allowed are {allowed}")
             }
-            (Error::Unknown { allowed, .. }, Source::SecretBody) => {
-                format!("the body may have the fields {allowed} and nothing else")
-            }
+            (Error::Unknown { .. }, Source::SecretBody) => format!("the body {error}"),
             (Error::Unknown { allowed, .. }, Source::Query) => {
                 format!("unknown parameter in the query; allowed are {allowed}")
             }
+            _ => error.to_string(),
         })
     })
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Body,
-    SecretBody,
-    Query,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error("unknown field")]
-    Unknown { name: String, allowed: String },
-    #[error("{0}")]
-    Invalid(String),
-}
-
-impl de::Error for Error {
-    fn custom<T: fmt::Display>(detail: T) -> Self {
-        Self::Invalid(detail.to_string())
-    }
-
-    fn unknown_field(name: &str, allowed: &'static [&'static str]) -> Self {
-        let name = echo(name).into_owned();
-        let allowed = allowed.join(", ");
-        Self::Unknown { name, allowed }
-    }
-
-    fn missing_field(name: &'static str) -> Self {
-        Self::Invalid(format!("{name} is required"))
-    }
-
-    fn duplicate_field(name: &'static str) -> Self {
-        Self::Invalid(format!("{name} is allowed only once"))
-    }
-}
-
-fn must_be(expected: &str) -> Error {
-    Error::Invalid(format!("must be {expected}"))
-}
-
-/// The maximum number of JSON fields that are read from a body. No request type has this many, so a
-/// body that reaches the limit has an unknown or duplicate field, and is rejected.
-const ENTRIES_MAX: usize = 32;
-
-/// Splits a JSON object into names and unparsed values, and keeps duplicates.
-struct Entries;
-
-impl<'de> Visitor<'de> for Entries {
-    type Value = Vec<(String, &'de str)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut entries = Vec::new();
-        while let Some((name, value)) = map.next_entry::<_, &RawValue>()? {
-            entries.push((name, value.get()));
-            if entries.len() == ENTRIES_MAX {
-                while map
-                    .next_entry::<de::IgnoredAny, de::IgnoredAny>()?
-                    .is_some()
-                {}
-                break;
-            }
-        }
-        Ok(entries)
-    }
-}
-
-/// Feeds name-value pairs to a derived `Deserialize`, and adds the field name to each error.
-struct Object<'a, I> {
-    entries: I,
-    source: Source,
-    current: (String, &'a str),
-}
-
-impl<'de, I: Iterator<Item = (String, &'de str)>> MapAccess<'de> for Object<'de, I> {
-    type Error = Error;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, Error> {
-        let Some(entry) = self.entries.next() else {
-            return Ok(None);
-        };
-        self.current = entry;
-        let name = self.current.0.as_str();
-        seed.deserialize(name.into_deserializer()).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        let (name, text) = &self.current;
-        let is_json = self.source != Source::Query;
-        let value = seed.deserialize(Value { text, is_json });
-        value.map_err(|error| Error::Invalid(format!("{name} {error}")))
-    }
-}
-
-/// An unparsed field value: JSON text, or a percent-encoded query parameter.
-struct Value<'a> {
-    text: &'a str,
-    is_json: bool,
-}
-
-impl Value<'_> {
-    fn is_null(&self) -> bool {
-        self.is_json && self.text == "null"
-    }
-
-    /// Returns the raw text of a JSON value, or the decoded text of a query parameter.
-    fn literal(&self) -> Result<String, Error> {
-        if self.is_json {
-            return Ok(self.text.to_owned());
-        }
-        // HTML forms and `URLSearchParams` encode a space as `+`.
-        percent_decode(&self.text.replace('+', " ")).ok_or_else(|| must_be("percent-encoded UTF-8"))
-    }
-}
-
-impl<'de> Deserializer<'de> for Value<'de> {
-    type Error = Error;
-
-    /// Deserializes the value as a string. Used for every type that has no dedicated method.
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_string(if self.is_json {
-            serde_json::from_str(self.text).map_err(|_| must_be("a string"))?
-        } else {
-            self.literal()?
-        })
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.is_null() {
-            return visitor.visit_none();
-        }
-        visitor.visit_some(self)
-    }
-
-    /// Accepts null as false: many clients send unset fields as null.
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let flag = self
-            .literal()?
-            .parse()
-            .ok()
-            .or(self.is_null().then_some(false));
-        visitor.visit_bool(flag.ok_or_else(|| must_be("true or false"))?)
-    }
-
-    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let invalid = || must_be("a whole number in the allowed range, written in digits only");
-        let number = self.literal()?.parse().map_err(|_| invalid())?;
-        visitor.visit_u64(number).map_err(|_: Error| invalid())
-    }
-
-    fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.deserialize_u64(visitor)
-    }
-
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let array = serde_json::Deserializer::from_str(self.text).deserialize_seq(visitor);
-        array.map_err(|_| must_be("an array of strings"))
-    }
-
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let entries = serde_json::Deserializer::from_str(self.text).deserialize_map(Entries);
-        let object = Object {
-            entries: entries.map_err(|_| must_be("an object"))?.into_iter(),
-            source: Source::Body,
-            current: Default::default(),
-        };
-        visitor.visit_map(object).map_err(|error| match error {
-            Error::Unknown { allowed, .. } => {
-                Error::Invalid(format!("may have the fields {allowed} and nothing else"))
-            }
-            invalid @ Error::Invalid(_) => invalid,
-        })
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Error> {
-        self.deserialize_map(visitor)
-    }
-
-    /// Supports fields of the type `&RawValue`.
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, Error> {
-        let mut json = serde_json::Deserializer::from_str(self.text);
-        let value = json.deserialize_newtype_struct(name, visitor);
-        value.map_err(|_| must_be("valid JSON"))
-    }
-
-    /// Skips the value without decoding it, so that no error quotes the name of an unknown field.
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_unit()
-    }
-
-    forward_to_deserialize_any! {
-        i8 i16 i32 i64 u8 u16 f32 f64 char str string bytes byte_buf unit unit_struct tuple
-        tuple_struct enum identifier
-    }
 }
 
 #[cfg(test)]
@@ -333,7 +165,7 @@ mod tests {
             (r#"{"ttl":1.0}"#, "ttl must be a whole number"),
             (&nested, "ttl must be a whole number"),
             (r#"{"noReplace":"true"}"#, "noReplace must be true or false"),
-            (r#"{"ttl":null,"t\u0074l":1}"#, "ttl is allowed only once"),
+            (r#"{"ttl":null,"t\u0074l":1}"#, "duplicate field ttl"),
             (r#"{"use":1}"#, "use is not a field"),
             ("[1,1000]", "the body must be one JSON object"),
         ] {

@@ -13,7 +13,7 @@ use evermind_raft::node::EventPosition;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::fields::echo;
+use super::decode::echo;
 use super::lock_replies::{metadata, owner, share_fields, shown_ms};
 use super::problem::Problem;
 

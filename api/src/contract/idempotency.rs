@@ -5,7 +5,9 @@ use evermind_lock::command::{ClientId, ClientOperation, Idempotency, RequestName
 use evermind_lock::limits::CLIENT_SEQUENCE_MAX;
 use evermind_lock::mutant;
 use evermind_lock::names::{IdempotencyKey, NameError};
+use evermind_raft::api::encode_unversioned;
 use http::{HeaderMap, HeaderName};
+use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::problem::Problem;
@@ -75,47 +77,15 @@ fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a st
     Ok(Some(value.to_str().unwrap_or_default()))
 }
 
-/// A hash of a request's fields, used to check that a retry matches the original request. Each
-/// string is prefixed with its length, so that different requests never produce the same input.
-pub(crate) struct Fingerprint(Sha256);
-
-impl Fingerprint {
-    pub(crate) fn new(endpoint: &str) -> Self {
-        Self(Sha256::new()).text(Some(endpoint))
-    }
-
-    pub(crate) fn text(mut self, text: Option<&str>) -> Self {
-        match text {
-            None => self.0.update([0]),
-            Some(text) => {
-                self.0.update([1]);
-                self.0.update((text.len() as u64).to_be_bytes());
-                self.0.update(text);
-            }
-        }
-        self
-    }
-
-    pub(crate) fn number(mut self, number: u64) -> Self {
-        self.0.update(number.to_be_bytes());
-        self
-    }
-
-    /// Adds optional fields to the hash, unless all are `None`. A request without these fields thus
-    /// has the same hash as in older releases, whose hashes may still be stored.
-    pub(crate) fn texts_if_any<const N: usize>(self, texts: [Option<&str>; N]) -> Self {
-        if texts.iter().all(Option::is_none) {
-            return self;
-        }
-        texts.into_iter().fold(self, Self::text)
-    }
-
-    pub(crate) fn finish(self) -> [u8; 16] {
-        let digest: [u8; 32] = self.0.finalize().into();
-        let mut first = [0; 16];
-        first.copy_from_slice(&digest[..16]);
-        first
-    }
+/// Hashes a validated request, to check that a retry matches the original. The encoding prefixes
+/// each string and list with its length, so that different requests never produce the same input.
+pub(super) fn fingerprint(endpoint: &str, request: &impl Serialize) -> [u8; 16] {
+    let mut hasher = Sha256::new();
+    encode_unversioned(&(endpoint, request), |bytes| hasher.update(bytes));
+    let digest: [u8; 32] = hasher.finalize().into();
+    let mut first = [0; 16];
+    first.copy_from_slice(&digest[..16]);
+    first
 }
 
 /// Parses the values of the `Evermind-Client` and `Evermind-Operation` headers. `received_ms` is

@@ -2,22 +2,15 @@
 
 use evermind_lock::command::LeaseChange;
 use evermind_lock::limits::{self, LONG_LEASE_MS_MAX};
+use evermind_protocol::ExtendRequest;
 
-use super::fields::Fields;
 use super::problem::Problem;
-
-pub(super) const LEASE: &str = "lease";
-pub(super) const NO_EXPIRY: &str = "noExpiry";
-pub(super) const EXTEND_BY: &str = "extendBy";
 
 const _: () = assert!(LONG_LEASE_MS_MAX == evermind_protocol::LONG_LEASE_MS_MAX);
 
-/// Reads `lease` in ms, or `noExpiry` as [`limits::NO_EXPIRY`].
-pub(super) fn read<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<u64>, Problem> {
-    match (
-        fields.optional_number(LEASE, 1..=LONG_LEASE_MS_MAX)?,
-        fields.flag(NO_EXPIRY)?,
-    ) {
+/// Returns `lease` in ms, or [`limits::NO_EXPIRY`] for `noExpiry`.
+pub(super) fn read(lease_ms: Option<u64>, no_expiry: bool) -> Result<Option<u64>, Problem> {
+    match (lease_ms, no_expiry) {
         (lease_ms, false) => Ok(lease_ms),
         (None, true) => Ok(Some(limits::NO_EXPIRY)),
         (Some(_), true) => Err(Problem::invalid(
@@ -26,12 +19,10 @@ pub(super) fn read<const N: usize>(fields: &Fields<'_, N>) -> Result<Option<u64>
     }
 }
 
-/// Reads the change that an extend requests.
-pub(super) fn change<const N: usize>(fields: &Fields<'_, N>) -> Result<LeaseChange, Problem> {
-    match (
-        fields.optional_number(EXTEND_BY, 1..=LONG_LEASE_MS_MAX)?,
-        read(fields)?,
-    ) {
+/// Returns the change that an extend requests.
+pub(super) fn change<S>(request: &ExtendRequest<S>) -> Result<LeaseChange, Problem> {
+    let lease_ms = read(request.lease_ms, request.no_expiry)?;
+    match (request.extend_by_ms, lease_ms) {
         (Some(ms), None) => Ok(LeaseChange::Add(ms)),
         (None, Some(ms)) => Ok(LeaseChange::Set(ms)),
         (None, None) => Err(Problem::invalid(

@@ -2,13 +2,12 @@
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use evermind_lock::command::LicenceId;
-use evermind_lock::names::{IdentityId, Key, NameError, Reason};
+use evermind_lock::names::{IdentityId, Key, Reason};
 use evermind_raft::api::Consistency;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
-use super::decode::percent_decode;
-use super::fields::read_body;
+use super::decode::{self, Source, percent_decode};
 use super::ids::parse_licence_id;
 use super::problem::Problem;
 
@@ -149,14 +148,14 @@ impl ForceQuery {
     /// Returns the reason that the caller gave for a forced release: the `reason` query parameter,
     /// or else the `reason` field of `body`. Both are optional, and `body` may be empty.
     pub(crate) fn reason(self, body: &[u8]) -> Result<Reason, Problem> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Body {
+            reason: Option<String>,
+        }
         let mut text = self.reason;
         if text.is_none() && !body.is_empty() {
-            text = read_body(body, &["reason"], |fields| {
-                fields.only_known_once()?;
-                Ok(fields
-                    .optional_text("reason", &NameError::Reason)?
-                    .map(String::from))
-            })?;
+            text = decode::object::<Body>(body, Source::Body)?.reason;
         }
         Reason::new(text.as_deref().unwrap_or("no reason given"))
             .map_err(|error| Problem::invalid_name("reason", &error))

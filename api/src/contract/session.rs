@@ -2,18 +2,17 @@
 
 use evermind_lock::command::{Description, KeyId, SessionId};
 use evermind_lock::limits::{LEASE_MS_MAX, SESSION_MS_MIN};
-use evermind_lock::names::{Metadata, Owner};
+use evermind_lock::names::Owner;
 use evermind_lock::view::{self, ForcedView, SessionReport, SessionView};
 use evermind_protocol::{ForceReleasedLock, Session, SessionInfo, SessionRequest, SessionsPage};
 use serde_json::value::RawValue;
 
 use super::accounts::optional_name;
 use super::decode::in_range;
-use super::idempotency::Fingerprint;
 use super::ids::{key_id, session_name, session_text};
 use super::problem::Problem;
 use super::query::session_cursor;
-use super::{lock_replies, metadata};
+use super::{idempotency, lock_replies, metadata};
 
 /// Validates the request. Returns the session's owner label and metadata.
 pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Description, Problem> {
@@ -28,12 +27,7 @@ pub(crate) fn validate(request: &SessionRequest<&RawValue>) -> Result<Descriptio
 /// Hashes a request to open a session, for deduplication. The hash includes the API key's id, so
 /// that another API key cannot get the session id by reusing the `Idempotency-Key`.
 pub(crate) fn fingerprint(KeyId(key): KeyId, ttl_ms: u64, description: &Description) -> [u8; 16] {
-    Fingerprint::new("session")
-        .number(key)
-        .number(ttl_ms)
-        .text(description.owner.as_ref().map(Owner::as_str))
-        .text(description.metadata.as_ref().map(Metadata::as_str))
-        .finish()
+    idempotency::fingerprint("session", &(key, ttl_ms, description))
 }
 
 /// Returns the response to a request that opens a session or keeps it alive. `report` is `None` if

@@ -1,45 +1,27 @@
 //! Reads the maximum wait of an acquire: `wait`, or the three retry fields.
 
-use std::time::Duration;
+use evermind_lock::limits::{SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX};
+use evermind_protocol::{AcquireRequest, Wait};
 
-use evermind_lock::limits::{
-    RETRY_ATTEMPTS_MAX, RETRY_STEP_MS_MAX, SEVERAL_WINDOW_MS_MAX, WINDOW_MS_MAX,
-};
-use evermind_protocol::Wait;
-
-use super::fields::Fields;
 use super::problem::Problem;
 
-pub(super) const WAIT: &str = "wait";
-pub(super) const RETRY_ATTEMPTS: &str = "retryAttempts";
-pub(super) const RETRY_DELAY: &str = "retryDelay";
-pub(super) const RETRY_JITTER: &str = "retryJitter";
-
-pub(super) fn read<const N: usize>(
-    fields: &Fields<'_, N>,
-    is_multi_key: bool,
-) -> Result<Wait, Problem> {
-    let attempts = fields.optional_number(RETRY_ATTEMPTS, 0..=RETRY_ATTEMPTS_MAX.into())?;
-    let delay_ms = fields.optional_number(RETRY_DELAY, 0..=RETRY_STEP_MS_MAX)?;
-    let jitter_ms = fields.optional_number(RETRY_JITTER, 0..=RETRY_STEP_MS_MAX)?;
-    if let Some(wait_ms) = fields.optional_number(WAIT, 0..=WINDOW_MS_MAX)? {
-        if attempts.or(delay_ms).or(jitter_ms).is_some() {
+pub(super) fn read<S, M>(request: &AcquireRequest<S, M>) -> Result<Wait, Problem> {
+    let wait = request.wait();
+    let is_multi_key = request.keys.is_some();
+    if let Some(wait_ms) = request.wait_ms {
+        if request.retry_attempts.is_some()
+            || request.retry_delay_ms.is_some()
+            || request.retry_jitter_ms.is_some()
+        {
             return Err(Problem::invalid(
                 "`wait` replaces `retryAttempts`, `retryDelay` and `retryJitter`: omit them",
             ));
         }
-        check_window(WAIT, wait_ms, is_multi_key)?;
-        return Ok(Wait::lasting(Duration::from_millis(wait_ms)));
+        check_window("wait", wait_ms, is_multi_key)?;
+        return Ok(wait);
     }
-    let default = Wait::default();
-    let attempts = attempts.unwrap_or(default.retry_attempts.into());
-    let wait = Wait {
-        retry_attempts: u32::try_from(attempts).expect("retryAttempts is at most 1000"),
-        retry_delay_ms: delay_ms.unwrap_or(default.retry_delay_ms),
-        retry_jitter_ms: jitter_ms.unwrap_or(default.retry_jitter_ms),
-    };
     // Check the longest possible wait, so that validity does not depend on the random jitter.
-    let window_ms = attempts * (wait.retry_delay_ms + wait.retry_jitter_ms);
+    let window_ms = u64::from(wait.retry_attempts) * (wait.retry_delay_ms + wait.retry_jitter_ms);
     check_window(
         "retryAttempts x (retryDelay + retryJitter)",
         window_ms,

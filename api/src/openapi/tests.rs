@@ -5,14 +5,16 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use evermind_lock::limits::{ALLOWANCE_MAX, FENCING_TOKEN_MAX};
+use evermind_lock::limits::{
+    ALLOWANCE_MAX, FENCING_TOKEN_MAX, LOCK_DELAY_MS_MAX, PERMITS_MAX, RETRY_ATTEMPTS_MAX,
+    RETRY_STEP_MS_MAX, WINDOW_MS_MAX,
+};
 use evermind_protocol::Code;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::document;
 use crate::contract::decode;
-use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::lock_statistics::{ArrivalsQuery, OptimizeQuery, StatisticsQuery};
 use crate::contract::query::{
     AuditQuery, BlockersQuery, DeadlocksQuery, LicencesQuery, LockQuery, LocksQuery, SessionsQuery,
@@ -52,21 +54,6 @@ fn golden() {
     );
 }
 
-/// The other requests are deserialized by the types that their schemas are derived from.
-#[test]
-fn lock_requests_have_the_fields_that_are_read() {
-    let document = value();
-    for (name, fields) in [
-        ("AcquireRequest", &AcquireBody::FIELDS[..]),
-        ("ExtendRequest", &ExtendBody::FIELDS),
-        ("ReleaseRequest", &ReleaseBody::FIELDS),
-    ] {
-        let properties = document["components"]["schemas"][name]["properties"].as_object();
-        let documented: BTreeSet<&str> = properties.unwrap().keys().map(String::as_str).collect();
-        assert_eq!(documented, fields.iter().copied().collect(), "{name}");
-    }
-}
-
 #[test]
 fn every_request_rejects_unknown_fields() {
     let document = value();
@@ -88,6 +75,13 @@ fn shared_schemas_have_the_limits_of_the_model() {
     let max = |schema: &str, field: &str| &schemas[schema]["properties"][field]["maximum"];
     assert_eq!(max("LockView", "fencingToken"), FENCING_TOKEN_MAX);
     assert_eq!(max("Licence", "limit"), ALLOWANCE_MAX);
+    assert_eq!(max("AcquireRequest", "retryAttempts"), RETRY_ATTEMPTS_MAX);
+    assert_eq!(max("AcquireRequest", "retryDelay"), RETRY_STEP_MS_MAX);
+    assert_eq!(max("AcquireRequest", "retryJitter"), RETRY_STEP_MS_MAX);
+    assert_eq!(max("AcquireRequest", "wait"), WINDOW_MS_MAX);
+    assert_eq!(max("AcquireRequest", "limit"), PERMITS_MAX);
+    assert_eq!(max("AcquireRequest", "permits"), PERMITS_MAX);
+    assert_eq!(max("AcquireRequest", "lockDelay"), LOCK_DELAY_MS_MAX);
 }
 
 /// Returns the parameters of a query, which the error for an unknown parameter lists.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use evermind_advice::retry_costs::{RetrySettings, Wait};
 use evermind_lock::claim::LockMode;
-use evermind_lock::command::{Acquire, Idempotency};
+use evermind_lock::command::Idempotency;
 use evermind_lock::details::{DetailedDecision, GrantTerms};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::licence::FoundKey;
@@ -64,30 +64,22 @@ pub(crate) async fn acquire<B: Backend>(
     if_queued: IfQueued,
 ) -> Result<(Reply<Acquired>, B::Pending), Problem> {
     let mut config = config(wanted);
-    let mut claim = wanted.claim();
-    // The lock of a session takes the session's owner.
-    if wanted.owner.is_none() && wanted.session.is_none() {
-        claim.description.owner = caller.default_owner();
-    }
+    let default_owner = caller.default_owner();
     let failed = |problem: Problem, config| Err(problem.soften(wanted.soft_fail).config(config));
     let caller = match caller.key() {
         Ok(caller) => caller,
         Err(problem) => return failed(problem, config),
     };
     let window_ms = window::draw(
-        wanted.retry_attempts,
-        wanted.retry_delay_ms,
-        wanted.retry_jitter_ms,
+        wanted.wait.retry_attempts,
+        wanted.wait.retry_delay_ms,
+        wanted.wait.retry_jitter_ms,
     );
-    let acquire = Acquire {
-        caller: caller.id,
-        claim,
-        holder: config.uuid.clone(),
-        retry_attempts: wanted.retry_attempts,
-        window_ms,
-        fifo: wanted.fifo,
-        idempotency,
-    };
+    let mut acquire = wanted.action(caller.id, config.uuid.clone(), window_ms, idempotency);
+    // The lock of a session takes the session's owner.
+    if config.owner.is_none() && config.lease.is_some() {
+        acquire.claim.description.owner = default_owner;
+    }
     let began = Instant::now();
     let mut pending = state.backend.acquire(&caller.identity, acquire);
     let wait_ms = match if_queued {
@@ -146,7 +138,8 @@ pub(crate) async fn acquire<B: Backend>(
                 problem = problem.explain(detail);
             }
             if let Some(blocker) = details.blocker {
-                problem = blocked(problem, blocker, wanted.keys.is_some());
+                let has_several_keys = config.keys.is_some() || config.any_of.is_some();
+                problem = blocked(problem, blocker, has_several_keys);
             }
             state.refusal_log.note(caller.licence, &problem);
             if !problem.is_unknown() {
@@ -161,25 +154,25 @@ pub(crate) async fn acquire<B: Backend>(
 
 /// Returns the parameters of an acquire for its response. Generates a uuid if it has none.
 fn config(wanted: &AcquireBody) -> Config {
+    let claim = &wanted.claim;
+    let lease_ms = claim.lifetime.lease_ms();
+    let has_lease = claim.lifetime.session().is_none();
     Config {
-        key: wanted.key.clone(),
-        keys: wanted.keys.clone().filter(|_| !wanted.is_pool),
-        any_of: wanted.keys.clone().filter(|_| wanted.is_pool),
-        lease: wanted
-            .session
-            .is_none()
-            .then_some(shown_ms(wanted.lease_ms)),
-        no_expiry: wanted.lease_ms == NO_EXPIRY,
-        hold: wanted.is_hold,
-        retry_attempts: wanted.retry_attempts,
-        retry_delay: wanted.retry_delay_ms,
-        retry_jitter: wanted.retry_jitter_ms,
+        key: claim.keys.first().clone(),
+        keys: claim.keys.set().filter(|_| !claim.is_pool).cloned(),
+        any_of: claim.pool().cloned(),
+        lease: has_lease.then_some(shown_ms(lease_ms)),
+        no_expiry: lease_ms == NO_EXPIRY,
+        hold: claim.is_hold,
+        retry_attempts: wanted.wait.retry_attempts,
+        retry_delay: wanted.wait.retry_delay_ms,
+        retry_jitter: wanted.wait.retry_jitter_ms,
         uuid: wanted.uuid.clone().unwrap_or_else(new_holder),
         fifo: wanted.fifo,
-        owner: wanted.owner.clone(),
-        share: share_fields(wanted.lock_mode()),
-        max_hold: wanted.max_hold_ms,
-        lock_delay: (wanted.lock_delay_ms > 0).then_some(wanted.lock_delay_ms),
+        owner: claim.description.owner.clone(),
+        share: share_fields(claim.mode),
+        max_hold: claim.max_hold_ms,
+        lock_delay: (claim.lock_delay_ms > 0).then_some(claim.lock_delay_ms),
     }
 }
 
@@ -202,12 +195,10 @@ fn grant<B: Backend>(
         .waits
         .observe(Duration::from_millis(granted.waited_ms));
     let expires_in = granted.expires_in_ms;
-    mutant!(FullLeaseReported: let expires_in = wanted.lease_ms);
+    mutant!(FullLeaseReported: let expires_in = wanted.claim.lifetime.lease_ms());
     config.uuid = granted.holder;
-    let fence_from = wanted
-        .mode
-        .as_ref()
-        .and_then(|_| fence_from(wanted.lock_mode(), granted.fencing_token, terms.as_ref()));
+    let fence_from = fence_from(wanted.claim.mode, granted.fencing_token, terms.as_ref())
+        .filter(|_| wanted.has_mode);
     // An earlier request with the same uuid may have set other terms than this request asks for.
     if let Some(terms) = terms {
         config.owner = config.owner.and(terms.owner);

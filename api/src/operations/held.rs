@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_3;
-use evermind_lock::command::{Action, Extend, Idempotency, LockKeys, Release};
+use evermind_lock::command::{Action, Idempotency};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::limits::NO_EXPIRY;
 use evermind_lock::outcome::{Decision, Outcome, Refusal};
@@ -31,14 +31,8 @@ pub(crate) async fn extend<B: Backend>(
     let soft_fail = wanted.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let resource = resource(&caller.identity, &wanted.key);
-    let action = Action::Extend(Extend {
-        caller: caller.id,
-        keys: LockKeys::new(wanted.key, wanted.keys.clone()),
-        holder: wanted.uuid,
-        change: wanted.change,
-        idempotency,
-    });
+    let resource = resource(&caller.identity, wanted.keys.first());
+    let action = Action::Extend(wanted.action(caller.id, idempotency));
     let extending = pin!(state.backend.decide_for(&caller.identity, action));
     let decision = respond::decision(state.limits.answer_margin, extending).await;
     let Decision { log_index, outcome } = decision.map_err(soften)?;
@@ -51,7 +45,7 @@ pub(crate) async fn extend<B: Backend>(
                 state.find_local(|table| table.waiting_behind_shared(&resource, fencing_token));
             let extended = Extended {
                 extended: true,
-                keys: wanted.keys,
+                keys: wanted.keys.set().cloned(),
                 message: (),
                 expires_in_ms: shown_ms(expires_in_ms),
                 no_expiry: expires_in_ms == NO_EXPIRY,
@@ -84,17 +78,11 @@ pub(crate) async fn release<B: Backend>(
     let soft_fail = wanted.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let release = Release {
-        caller: caller.id,
-        keys: LockKeys::new(wanted.key, wanted.keys.clone()),
-        holder: wanted.uuid,
-        after_ms: wanted.after_ms,
-        // An outcome must not cost the release in a cluster that cannot record it yet.
-        outcome: wanted
-            .outcome
-            .filter(|_| state.cluster_version() >= CLUSTER_VERSION_3),
-        idempotency,
-    };
+    let mut release = wanted.action(caller.id, idempotency);
+    // An outcome must not cost the release in a cluster that cannot record it yet.
+    release
+        .outcome
+        .take_if(|_| state.cluster_version() < CLUSTER_VERSION_3);
     let backend = &state.backend;
     let identity = &caller.identity;
     let releasing = match acceptance {
@@ -111,7 +99,7 @@ pub(crate) async fn release<B: Backend>(
     }
     let released = Released {
         released: true,
-        keys: wanted.keys,
+        keys: wanted.keys.set().cloned(),
         message: (),
     };
     Ok(Reply::new(log_index, released))

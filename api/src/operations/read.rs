@@ -2,9 +2,10 @@
 //! in the headers, and the body's `softFail` applies to both.
 
 use evermind_lock::command::Idempotency;
+use serde::Deserialize;
 
 use crate::backend::Backend;
-use crate::contract::fields::read_body;
+use crate::contract::decode;
 use crate::contract::idempotency::{RetryHeaders, idempotency};
 use crate::contract::lock_requests::{AcquireBody, ExtendBody, ReleaseBody};
 use crate::contract::problem::Problem;
@@ -18,14 +19,10 @@ pub(crate) fn acquire<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<AcquireBody>, Problem> {
-    read_body(body, &AcquireBody::FIELDS, |fields| {
-        valid(
-            state,
-            AcquireBody::read(fields)?,
-            headers?,
-            AcquireBody::fingerprint,
-        )
-    })
+    let request = parse(body)?;
+    let wanted = AcquireBody::new(&request);
+    valid(state, wanted, headers, AcquireBody::fingerprint)
+        .map_err(|problem| problem.soften(request.soft_fail))
 }
 
 pub(crate) fn extend<B: Backend>(
@@ -33,14 +30,10 @@ pub(crate) fn extend<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<ExtendBody>, Problem> {
-    read_body(body, &ExtendBody::FIELDS, |fields| {
-        valid(
-            state,
-            ExtendBody::read(fields)?,
-            headers?,
-            ExtendBody::fingerprint,
-        )
-    })
+    let request = parse(body)?;
+    let wanted = ExtendBody::new(&request);
+    valid(state, wanted, headers, ExtendBody::fingerprint)
+        .map_err(|problem| problem.soften(request.soft_fail))
 }
 
 pub(crate) fn release<B: Backend>(
@@ -48,22 +41,23 @@ pub(crate) fn release<B: Backend>(
     body: &[u8],
     headers: Result<RetryHeaders<'_>, Problem>,
 ) -> Result<Valid<ReleaseBody>, Problem> {
-    read_body(body, &ReleaseBody::FIELDS, |fields| {
-        valid(
-            state,
-            ReleaseBody::read(fields)?,
-            headers?,
-            ReleaseBody::fingerprint,
-        )
-    })
+    let request = parse(body)?;
+    let wanted = ReleaseBody::new(&request);
+    valid(state, wanted, headers, ReleaseBody::fingerprint)
+        .map_err(|problem| problem.soften(request.soft_fail))
+}
+
+fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Problem> {
+    decode::fast(body).map_or_else(|| decode::body(body), Ok)
 }
 
 fn valid<B: Backend, T>(
     state: &AppState<B>,
-    wanted: T,
-    headers: RetryHeaders<'_>,
+    wanted: Result<T, Problem>,
+    headers: Result<RetryHeaders<'_>, Problem>,
     fingerprint: impl FnOnce(&T) -> [u8; 16],
 ) -> Result<Valid<T>, Problem> {
-    let idempotency = idempotency(headers, || fingerprint(&wanted), || state.cluster_ms())?;
+    let wanted = wanted?;
+    let idempotency = idempotency(headers?, || fingerprint(&wanted), || state.cluster_ms())?;
     Ok((wanted, idempotency))
 }

@@ -21,6 +21,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use http::header::AUTHORIZATION;
 use http::{Request, Response};
 use parking_lot::Mutex;
+use serde_json::value::RawValue;
 use tokio::task::yield_now;
 
 use self::request::Operation;
@@ -185,8 +186,8 @@ async fn run<B: Backend>(
     reserve: &(impl Fn(Purpose) -> Result<(), Problem> + Sync),
 ) -> Result<Success<B::Pending>, Problem> {
     let operation = operation?;
-    let body = operation.body.as_bytes();
-    let headers = Ok(operation.retry_headers());
+    let body = operation.body.map_or("", RawValue::get).as_bytes();
+    let headers = Ok(request::retry_headers(&operation));
     let result = match operation.op {
         BatchOp::Acquire => {
             let (wanted, idempotency) = read::acquire(state, body, headers)?;

@@ -13,14 +13,14 @@ use evermind_protocol::{Code, ConsoleTicket};
 use evermind_raft::api::NodeError;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::admission::Purpose;
 use crate::backend::Backend;
 use crate::console::browsers::{Browser, FROM_CONSOLE, TICKET_LIFETIME_MS};
 use crate::contract::accounts::permission_words;
+use crate::contract::decode::{self, Source};
 use crate::contract::encode::json;
-use crate::contract::fields::Fields;
 use crate::contract::problem::Problem;
 use crate::contract::secrets::hash;
 use crate::request::auth::{authenticate, authenticate_operator, bearer, is_token, permissions_of};
@@ -126,17 +126,22 @@ pub(crate) async fn ticket<B: Backend>(
 
 /// Returns the unchecked `Authorization` header for the secret or the ticket in a login's body.
 async fn credential<B: Backend>(state: &AppState<B>, body: &[u8]) -> Result<HeaderValue, Problem> {
-    const SECRET: &str = "secret";
-    const TICKET: &str = "ticket";
-    let fields = Fields::parse(body, &[SECRET, TICKET])?;
-    if fields.optional_json(TICKET).is_some() {
-        let ticket = fields.required_secret(TICKET, &"from `evermind console`")?;
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Login {
+        secret: Option<String>,
+        ticket: Option<String>,
+    }
+    let login: Login = decode::object(body, Source::SecretBody)?;
+    if let Some(ticket) = login.ticket {
         let (used, authorization) = state.browsers.redeem(&ticket)?;
         // Without a leader, the ticket stays valid at the other nodes until it expires.
         let _ = replicate_logout(state, used).await;
         return Ok(authorization);
     }
-    let secret = fields.required_secret(SECRET, &"an API key or an admin token")?;
+    let secret = login.secret.ok_or_else(|| {
+        Problem::invalid("secret is required: a string, an API key or an admin token")
+    })?;
     let authorization = HeaderValue::from_str(&format!("Bearer {}", secret.trim()));
     let mut authorization = authorization.map_err(|_| Problem::new(Code::Unauthorized, NEITHER))?;
     authorization.set_sensitive(true);

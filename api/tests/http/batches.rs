@@ -157,12 +157,18 @@ async fn a_malformed_operation_fails_alone() {
         acquire("a"),
         json!({ "op": "acquire", "body": { "key": "a" }, "more": 1 }),
         json!({ "op": "acquire", "body": { "key": "a" }, "client": 1 }),
+        json!({ "op": { "acquire": null }, "body": { "key": "a" } }),
+        json!(["acquire", { "key": "a" }, null, null, null]),
+        json!({ "op": "acquire", "body": { "key": "a" }, "softFail": true }),
     ];
     let results = batch(&server, &operations).await;
-    assert_eq!(statuses(&results), [400, 400, 400, 200, 400, 400]);
+    assert_eq!(
+        statuses(&results),
+        [400, 400, 400, 200, 400, 400, 400, 400, 400]
+    );
     assert_eq!(results[2]["body"]["released"], false);
     assert_eq!(server.fake.acquires().len(), 1);
-    assert_counted(&server, "other", "invalid_request", 2).await;
+    assert_counted(&server, "other", "invalid_request", 4).await;
 }
 
 #[tokio::test]

@@ -117,7 +117,7 @@ async fn bad_bodies() {
         (r#"{"licenceKey":"evl_right","apiKey":"x"}"#, "nothing else"),
         (
             r#"{"licenceKey":"a","licenceKey":"b"}"#,
-            "licenceKey is allowed only once",
+            "duplicate field licenceKey",
         ),
     ] {
         let reply = create(&server, body).await;

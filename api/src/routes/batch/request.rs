@@ -1,42 +1,24 @@
 //! Splits the body of a batch into its operations, without copying them.
 
-use std::borrow::Cow;
 use std::fmt;
 
-use evermind_protocol::{BATCH_OPERATIONS_MAX, BatchOp};
+use evermind_protocol::{BATCH_OPERATIONS_MAX, BatchOp, BatchOperation, Text};
 use serde::Deserializer as _;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::contract::fields::Fields;
+use crate::contract::decode::{self, Source};
 use crate::contract::idempotency::RetryHeaders;
 use crate::contract::problem::Problem;
 
-const OP: &str = "op";
-const BODY: &str = "body";
-const CLIENT: &str = "client";
-const OPERATION: &str = "operation";
-const IDEMPOTENCY_KEY: &str = "idempotencyKey";
-const FIELDS: [&str; 5] = [OP, BODY, CLIENT, OPERATION, IDEMPOTENCY_KEY];
+/// An operation whose body is not parsed yet. The body is `None` if it is missing or null.
+pub(super) type Operation<'a> = BatchOperation<Option<&'a RawValue>, Text<'a>>;
 
-const OPS: &str = "acquire, extend, release or keepAlive";
-
-/// A [`BatchOperation`](evermind_protocol::BatchOperation) whose body is not parsed yet.
-pub(super) struct Operation<'a> {
-    pub(super) op: BatchOp,
-    pub(super) body: &'a str,
-    client: Option<Cow<'a, str>>,
-    number: Option<Cow<'a, str>>,
-    idempotency_key: Option<Cow<'a, str>>,
-}
-
-impl Operation<'_> {
-    pub(super) fn retry_headers(&self) -> RetryHeaders<'_> {
-        RetryHeaders {
-            key: self.idempotency_key.as_deref(),
-            client: self.client.as_deref(),
-            operation: self.number.as_deref(),
-        }
+pub(super) fn retry_headers<'a>(operation: &'a Operation<'_>) -> RetryHeaders<'a> {
+    RetryHeaders {
+        key: operation.idempotency_key.as_deref(),
+        client: operation.client.as_deref(),
+        operation: operation.operation.as_deref(),
     }
 }
 
@@ -87,30 +69,22 @@ impl<'de> Visitor<'de> for Elements {
 }
 
 fn element(raw: &RawValue) -> Element<'_> {
-    let Ok(fields) = Fields::parse(raw.get().as_bytes(), &FIELDS) else {
-        return (
-            None,
-            Err(Problem::invalid("an operation must be a JSON object")),
-        );
-    };
-    let op = match fields.required_text(OP, &OPS).as_deref() {
-        Ok("acquire") => BatchOp::Acquire,
-        Ok("extend") => BatchOp::Extend,
-        Ok("release") => BatchOp::Release,
-        Ok("keepAlive") => BatchOp::KeepAlive,
-        _ => return (None, Err(Problem::invalid(format!("{OP} must be {OPS}")))),
-    };
-    (Some(op), operation(op, &fields))
+    let bytes = raw.get().as_bytes();
+    if let Some(operation) = decode::fast::<Operation<'_>>(bytes) {
+        return (Some(operation.op), Ok(operation));
+    }
+    match op(bytes) {
+        Ok(op) => (Some(op), decode::object(bytes, Source::Body)),
+        Err(problem) => (None, Err(problem)),
+    }
 }
 
-fn operation<'a>(op: BatchOp, fields: &Fields<'a, 5>) -> Result<Operation<'a>, Problem> {
-    fields.only_known_once()?;
-    let header = |name| fields.optional_text(name, &"the value of its header");
-    Ok(Operation {
-        op,
-        body: fields.optional_json(BODY).unwrap_or_default(),
-        client: header(CLIENT)?,
-        number: header(OPERATION)?,
-        idempotency_key: header(IDEMPOTENCY_KEY)?,
-    })
+/// Returns the type of an invalid operation, which selects its rate limit and the form of its error.
+fn op(element: &[u8]) -> Result<BatchOp, Problem> {
+    let sent = decode::entries(element, Some("op"), Source::Body);
+    let sent = sent.map_err(|_| Problem::invalid("an operation must be a JSON object"))?;
+    sent.last()
+        .filter(|(_, value)| value.starts_with('"'))
+        .and_then(|(_, value)| serde_json::from_str(value).ok())
+        .ok_or_else(|| Problem::invalid("op must be acquire, extend, release or keepAlive"))
 }

@@ -74,18 +74,18 @@ async fn a_nesting_of_a_hundred_thousand_is_too_large() {
 #[rustfmt::skip]
 const FIELDS: &[(&str, &str, &str)] = &[
     // Any field.
-    (ACQUIRE, r#""key":"k","leaze":1"#, "leaze is not a field of this request; allowed are key, keys, lease,"),
+    (ACQUIRE, r#""key":"k","leaze":1"#, "leaze is not a field of this request; allowed are key, keys, anyOf, lease,"),
     (ACQUIRE, r#""key":"k","extendBy":1"#, "extendBy is not a field"),
     (ACQUIRE, r#""key":"k","Key":"k""#, "Key is not a field"),
     (ACQUIRE, r#""key":"k","key":"k""#, "duplicate field key"),
     (ACQUIRE, r#""key":"k","k\u0065y":"k""#, "duplicate field key"),
-    (EXTEND, r#""key":"k","uuid":"u","extendBy":1,"fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, extendBy, softFail"),
-    (RELEASE, r#""key":"k","uuid":"u","fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, after, softFail"),
+    (EXTEND, r#""key":"k","uuid":"u","extendBy":1,"fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, extendBy, lease, noExpiry, softFail"),
+    (RELEASE, r#""key":"k","uuid":"u","fifo":true"#, "fifo is not a field of this request; allowed are key, keys, uuid, after, outcome, outcomeMessage, softFail"),
     // key
     (ACQUIRE, r#""lease":1"#, "key is required"),
     (EXTEND, r#""uuid":"u","extendBy":1"#, "key is required"),
     (RELEASE, r#""uuid":"u""#, "key is required"),
-    (ACQUIRE, r#""key":null"#, "key must be a string"),
+    (ACQUIRE, r#""key":null"#, "key is required"),
     (ACQUIRE, r#""key":1"#, "key must be a string"),
     (ACQUIRE, r#""key":["k"]"#, "key must be a string"),
     (ACQUIRE, r#""key":{"a":"k"}"#, "key must be a string"),
@@ -180,6 +180,8 @@ async fn an_invalid_field_is_400_and_named() {
         format!(r#""key":"k","{}":1"#, "x".repeat(1_000)),
         "xxx… is not a field",
     ));
+    // More fields than any request has must not hide `softFail`.
+    rows.push((ACQUIRE, vec![r#""x":1"#; 100].join(","), "x is not a field"));
 
     let server = Server::start(Answer::Grant).await;
     for (path, fields, named) in &rows {
