@@ -74,9 +74,6 @@ fn main() -> ExitCode {
     abort_on_panic();
     let mut definition = cli::usage::with_aliases(Cli::command());
     let words: Vec<_> = std::env::args_os().collect();
-    if let Err(failure) = cli::usage::check_removed(&words) {
-        return failure.report();
-    }
     let matches = cli::usage::parse(&mut definition, &words).unwrap_or_else(|error| error.exit());
     if let Err(failure) = cli::variables::check(&definition, &matches) {
         return failure.report();

@@ -1,5 +1,5 @@
 //! Process-level facilities that the server and the commands share: exit codes, stderr, secrets,
-//! file ownership, resource limits and removed settings.
+//! file ownership and resource limits.
 //!
 //! Absent by design: the other Evermind crates.
 
@@ -9,7 +9,6 @@
 pub mod escape;
 pub mod exit;
 pub mod file_owner;
-pub mod removed;
 pub mod runtime;
 pub mod secret;
 pub mod stderr;

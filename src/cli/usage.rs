@@ -4,8 +4,6 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
-use evermind_process::exit::Failure;
-use evermind_process::removed;
 
 /// Unknown flags, a flag that the command must have for the tip to apply, and the tip.
 const TIPS: [(&[&str], &str, &str); 4] = [
@@ -65,24 +63,6 @@ pub(crate) fn parse(cli: &mut Command, words: &[OsString]) -> Result<ArgMatches,
         error.remove(ContextKind::Suggested);
     }
     Err(error)
-}
-
-/// Fails if `words`, which start with the name of the program, have a removed command or a removed
-/// flag of `serve`.
-pub(crate) fn check_removed(words: &[OsString]) -> Result<(), Failure> {
-    match words {
-        [_, command, flags @ ..] if command == "serve" => {
-            let mut names = flags
-                .iter()
-                .filter_map(|flag| flag.to_str()?.strip_prefix("--")?.split('=').next());
-            names.try_for_each(|name| removed::check(name, &format!("--{name}")))
-        }
-        [_, command, subcommand, ..] => {
-            let name = format!("{} {}", command.display(), subcommand.display());
-            removed::check(&name, &format!("evermind {name}"))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn subcommand_tip(word: &str) -> Option<&'static str> {

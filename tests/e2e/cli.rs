@@ -15,7 +15,6 @@ mod manual;
 pub(crate) mod one_address;
 mod optimize;
 mod pools_and_holds;
-mod removed;
 mod session_run;
 mod streams;
 #[cfg(target_os = "linux")]

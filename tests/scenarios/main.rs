@@ -14,5 +14,4 @@ mod load;
 mod members;
 mod operator;
 mod procedures;
-mod removed_flags;
 mod upgrade;

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use evermind_process::exit::Failure;
-use evermind_process::removed;
 
 use super::Settings;
 
@@ -25,10 +24,6 @@ pub(super) fn read(path: &Path) -> Result<Settings, Failure> {
 }
 
 pub(super) fn parse(text: &str) -> Result<Settings, Failure> {
-    // A syntax error is reported below, with its line.
-    for key in text.parse::<toml::Table>().unwrap_or_default().keys() {
-        removed::check(key, key)?;
-    }
     let mut settings: Settings = toml::from_str(text).map_err(|error| {
         let before = text.bytes().take(error.span().map_or(0, |span| span.start));
         let line = before.filter(|byte| *byte == b'\n').count() + 1;

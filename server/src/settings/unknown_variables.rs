@@ -4,7 +4,6 @@ use std::ffi::OsString;
 
 use clap::Args as _;
 use evermind_process::exit::Failure;
-use evermind_process::removed;
 
 use super::{Settings, variable};
 
@@ -46,10 +45,6 @@ pub fn check(
         .map(|(name, _)| name)
         .collect();
     unknown.sort();
-    for name in &unknown {
-        let setting = name[PREFIX.len()..].replace('_', "-").to_lowercase();
-        removed::check(&setting, name)?;
-    }
     let Some(first) = unknown.first() else {
         return Ok(());
     };
