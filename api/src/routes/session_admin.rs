@@ -104,7 +104,7 @@ pub(crate) async fn close_own<B: Backend>(
     State(state): State<Arc<AppState<B>>>,
     sender: Sender,
 ) -> Result<Response<Body>, Problem> {
-    // 0.2.0 also accepted an id here. A 404 would tell its sender that the session is closed.
+    // A 404 would tell a client that sends a session's id that the session is closed.
     let Ok(SessionNamePath(number)) = name else {
         return Err(Problem::invalid(
             "the path must end in a session's name, such as ses_7; to close a session by its id, use POST /v1/sessions/close",

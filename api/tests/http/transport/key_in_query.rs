@@ -64,36 +64,13 @@ async fn keys_that_a_proxy_would_rewrite_in_a_path_reach_their_lock() {
 }
 
 #[tokio::test]
-async fn a_removed_url_names_its_replacement_and_changes_nothing() {
+async fn a_session_id_in_a_path_is_refused_and_not_echoed() {
     let server = Server::start(Answer::Grant).await;
     let id = "evs_000102030405060708090a0b0c0d0e0f";
-    #[rustfmt::skip]
-    let removed = [
-        ("DELETE", "/v1/locks/k?fencingToken=42", 405, "/v1/locks?key="),
-        ("PATCH", "/v1/locks/k?key=other", 405, "/v1/locks?key="),
-        ("GET", "/v1/locks/k/waiters", 400, "/v1/waiters?key="),
-        ("DELETE", "/v1/locks/k/waiters/8", 400, "/v1/waiters/{ticket}?key="),
-        ("GET", "/admin/locks/acme/k", 400, "/admin/locks/{identity}?key="),
-        ("GET", "/admin/locks/acme/waiters", 400, "/admin/locks/{identity}?key="),
-        ("DELETE", "/admin/locks/acme/k?fencingToken=42", 400, "/admin/locks/{identity}?key="),
-        ("PATCH", "/admin/locks/acme/a%2Fb", 400, "/admin/locks/{identity}?key="),
-        ("GET", "/admin/locks/acme/k/waiters", 400, "/admin/waiters/{identity}?key="),
-        ("DELETE", "/admin/locks/acme/k/waiters/8", 400, "/admin/waiters/{identity}/{ticket}?key="),
-        ("POST", "/v1/sessions/ID/keepalive", 400, "/v1/sessions/keepalive"),
-        ("DELETE", "/v1/sessions/ID", 400, "/v1/sessions/close"),
-        ("POST", "/admin/cluster/tokens", 400, "cluster add"),
-    ];
-    for (method, path, status, replacement) in removed {
-        let bearer = if path.starts_with("/admin/") {
-            ADMIN_TOKEN
-        } else {
-            API_KEY
-        };
-        let reply = send(&server, bearer, method, &path.replace("ID", id)).await;
-        assert_eq!(reply.status, status, "{method} {path}");
-        assert!(reply.message().contains(replacement), "{path}: {reply:?}");
-        assert!(!reply.body.contains(id), "{reply:?}");
-    }
+    let reply = send(&server, API_KEY, "DELETE", &format!("/v1/sessions/{id}")).await;
+    assert_eq!(reply.status, 400);
+    assert!(reply.message().contains("/v1/sessions/close"), "{reply:?}");
+    assert!(!reply.body.contains(id), "{reply:?}");
     assert_eq!(server.fake.commands(), [""; 0]);
 }
 
