@@ -59,7 +59,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, Failure> {
 fn failure(error: Error) -> Failure {
     let hint = match error.code() {
         Some(Code::NotFound | Code::MethodNotAllowed) => {
-            "the node is of an older release, or its console is disabled: try /console/ in a browser"
+            "the node's console is disabled: try /console/ in a browser"
         }
         Some(Code::Unauthorized) => {
             "check that the admin token, or else the API key, belongs to this cluster"

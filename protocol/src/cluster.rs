@@ -99,7 +99,7 @@ string_enum! {
 impl MemberState {
     /// Returns `true` if the member is known not to be healthy.
     pub fn is_unhealthy(&self) -> bool {
-        !matches!(self, Self::Healthy | Self::Unknown) && !self.as_str().is_empty()
+        !matches!(self, Self::Healthy | Self::Unknown)
     }
 }
 

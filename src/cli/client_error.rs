@@ -73,7 +73,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
             (of_code(problem.code).0, RESERVED)
         }
         Error::Refused(problem) if problem.is_outside_prefix => (REFUSED, OUTSIDE_PREFIX),
-        Error::Refused(_) if is_from_older_node(&error) => (USAGE, OLDER_NODE),
         Error::Refused(problem) => of_code(problem.code),
     };
     let id = match &error {
@@ -103,16 +102,6 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     Failure::new(message).hint(hint).code(code)
 }
 
-/// Returns `true` if a node does not know a field or a query parameter of the request. Released nodes
-/// have no code for this, and the command sends nothing that its own release lacks.
-pub(crate) fn is_from_older_node(error: &Error) -> bool {
-    let texts = [
-        "is not a field of this request",
-        "unknown parameter in the query",
-    ];
-    matches!(error, Error::Refused(problem) if texts.iter().any(|text| problem.message.contains(text)))
-}
-
 /// Works like [`to_failure`], for a command that needs the permission `force`.
 pub(crate) fn to_failure_of_force(error: Error) -> Failure {
     let hint = match error.code() {
@@ -131,8 +120,6 @@ pub(crate) fn to_failure_of_force(error: Error) -> Failure {
 const MAYBE_CREATED: &str = "the key or licence may exist, but its secret cannot be retrieved: check with `evermind licences list` and `evermind licences show`, then create another";
 
 const TOKEN_REFUSED: &str = "use a current token that matches a trust rule of the cluster at --url (EVERMIND_BASE_URL); `evermind licences show ID` lists the trust rules of a licence";
-
-const OLDER_NODE: &str = "the node runs an older release than this command: upgrade the nodes, then run `evermind cluster upgrade`";
 
 const OUTSIDE_PREFIX: &str = "name a lock under the API key's prefix, pass that prefix as --prefix if the command has the flag, or use an API key without a prefix";
 

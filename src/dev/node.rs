@@ -70,19 +70,13 @@ impl Node {
         let listen = ports.clients[usize::from(id - 1)];
         let peer = ports.peers[usize::from(id - 1)].to_string();
         let data_dir = directory.path().join(format!("node-{id}"));
-        // A name never changes, and release 0.2.0 named each node after its host. The node itself
-        // reports a directory that cannot be read.
-        let name = match DataDir::name_of(&RealDisk, &data_dir) {
-            Ok(Some(stored)) => stored.to_string(),
-            _ => format!("node-{id}"),
-        };
         let was_empty = matches!(DataDir::cluster_of(&RealDisk, &data_dir), Ok(None));
         let seeds: Vec<_> = ports.peers.iter().map(ToString::to_string).collect();
         let mut command = vec![
             text(&program)?,
             "serve".to_owned(),
             "--name".to_owned(),
-            name,
+            format!("node-{id}"),
             "--data-dir".to_owned(),
             text(&data_dir)?,
             "--listen".to_owned(),

@@ -171,6 +171,7 @@ mod tests {
             members: [1, 2]
                 .map(|id| MemberInfo {
                     id,
+                    state: MemberState::Unknown,
                     ..MemberInfo::default()
                 })
                 .into(),

@@ -112,6 +112,7 @@ mod tests {
             },
             lag: Some(0),
             silence_ms: Some(if letter.is_uppercase() { 1_100 } else { 50 }),
+            state: MemberState::Unknown,
             ..MemberInfo::default()
         };
         let mut value = ClusterInfo {

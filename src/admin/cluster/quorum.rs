@@ -127,6 +127,7 @@ mod tests {
         let member = |id| MemberInfo {
             id,
             voter: true,
+            state: MemberState::Unknown,
             ..MemberInfo::default()
         };
         let down = || Error::Unreachable {
@@ -247,6 +248,7 @@ mod tests {
             info.cluster_id = cluster.to_owned();
             let member = |id: &u64| MemberInfo {
                 id: *id,
+                state: MemberState::Unknown,
                 ..MemberInfo::default()
             };
             info.members = members.iter().map(member).collect();
@@ -277,6 +279,7 @@ mod tests {
             id: 9,
             voter: true,
             http: "http://n3:1".to_owned(),
+            state: MemberState::Unknown,
             ..MemberInfo::default()
         };
         for (_, view) in &mut views {

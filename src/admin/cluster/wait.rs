@@ -200,6 +200,8 @@ fn unsettled(member: &MemberInfo) -> String {
 mod tests {
     use evermind_client::{NodeRole, Response};
 
+    use evermind_client::MemberState;
+
     use super::*;
 
     /// The view of leader 1, one second after `began`. Node 2 is a voter, node 3 a learner.
@@ -211,6 +213,7 @@ mod tests {
             level: 2,
             lag: Some(0),
             silence_ms,
+            state: MemberState::Unknown,
             ..MemberInfo::default()
         };
         let value = ClusterInfo {

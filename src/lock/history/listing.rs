@@ -14,7 +14,7 @@ pub(in crate::lock) fn whole_seconds(time: &str) -> String {
 }
 
 /// Returns the time since a request finished, by the cluster's wall clock. Cluster time would omit
-/// an outage. Returns `None` if the request has not finished, or the node is of release 0.2.0.
+/// an outage. Returns `None` if the request has not finished.
 pub(super) fn age(page: &HistoryPage, record: &HistoryRecord) -> Option<Duration> {
     let now = parse_rfc3339(page.now.as_ref()?).ok()?;
     let finished = parse_rfc3339(record.finished_at()?).ok()?;
@@ -34,7 +34,6 @@ pub(super) fn text(page: &HistoryPage, has_keys: bool) -> String {
     };
     let row = |record: &HistoryRecord| {
         let age_ms = age(page, record).map(duration::as_ms);
-        let age_ms = age_ms.or(record.ended_ms.map(|ms| page.cluster_ms.saturating_sub(ms)));
         let ended = age_ms.map_or_else(|| shown(None), |ms| format!("{} ago", duration::show(ms)));
         let mut row = vec![whole_seconds(&record.started_at), ended];
         row.extend(has_keys.then(|| record.key.clone()));

@@ -187,6 +187,7 @@ fn one_empty_disk_is_a_warning_with_the_address_and_the_reason() {
 fn odd(path: &str, _: &Value) -> Option<(u16, Value)> {
     let member = |id: u64, http: &str, version: &str| {
         json!({ "id": id, "http": http, "peer": "127.0.0.1:1", "voter": true, "wanted": "voter",
+            "state": "unknown",
             "region": "", "version": version, "lag": null, "silenceMs": null })
     };
     let members = [

@@ -83,7 +83,8 @@ fn every_listing_escapes_names() {
 fn the_text_of_a_server_is_escaped() {
     const TEXT: &str = "\x1b[2J\r\u{9b}\u{202e}\nhint: forged";
     let node = Node::new(|path, _| {
-        let member = json!({ "id": 1, "http": TEXT, "peer": TEXT, "voter": true, "region": TEXT, "version": TEXT });
+        let member = json!({ "id": 1, "http": TEXT, "peer": TEXT, "voter": true,
+            "state": "unknown", "region": TEXT, "version": TEXT });
         Some(match path {
             "/v1/cluster" => (
                 200,

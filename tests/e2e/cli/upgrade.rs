@@ -23,17 +23,3 @@ fn a_cluster_at_version_1_is_referred_to_release_0_2_0() {
     command.env("EVERMIND_ADMIN_TOKEN", "0123456789abcdef0123456789abcdef");
     run(command, Duration::from_secs(30)).failed(1, "run the cluster with release 0.2.0");
 }
-
-#[test]
-fn a_node_that_lacks_a_query_parameter_is_reported_as_older() {
-    let node = Node::new(|_, _| {
-        let detail = "unknown parameter in the query; allowed are key, prefix";
-        let problem = json!({ "status": 400, "code": "invalid_request", "title": "Invalid request",
-            "detail": detail, "message": detail });
-        Some((400, problem))
-    });
-    let mut command = evermind();
-    command.args(["lock", "history", "job", "--url", &node.url]);
-    command.env("EVERMIND_API_KEY", format!("evk_{}", "0".repeat(64)));
-    run(command, Duration::from_secs(30)).failed(2, "runs an older release");
-}

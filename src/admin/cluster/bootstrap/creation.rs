@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use crate::admin::backup;
 use crate::admin::cluster::poll::Progress;
 use crate::admin::cluster::views::{self, QUERY_TIMEOUT, View, query_all};
-use crate::cli::client_error::{is_from_older_node, to_failure};
+use crate::cli::client_error::to_failure;
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause after a refused upload of a backup.
@@ -185,9 +185,6 @@ impl<'a> Creation<'a> {
             return Ok(format!("waiting for {problem}"));
         }
         Err(match error.code() {
-            _ if is_from_older_node(&error) => to_failure(error).hint(
-                "no cluster was created: the nodes run an older release than this command; use one release for both",
-            ),
             Some(Code::InvalidRequest | Code::ClusterConflict) => to_failure(error)
                 .hint("no cluster was created; correct this, then run the command again"),
             _ => to_failure(error),
