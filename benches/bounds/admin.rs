@@ -2,7 +2,7 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{
-    Action, AddMember, AuditEntry, AuditId, ChangeMember, KeyHash, MemberReport, UpdateLicence,
+    Action, AuditEntry, AuditId, ChangeMember, KeyHash, MemberReport, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permissions};
 use evermind_lock::limits::{
@@ -142,41 +142,17 @@ fn report(node: u64) -> Action {
     Action::RecordMember(MemberReport { node, disk, info })
 }
 
-pub(crate) fn bootstrap_cluster(_: &mut World) -> Action {
-    Action::Bootstrap {
-        global_prefix: "evermind".to_owned(),
-        initial_members: (1..=LAST_NODE).collect(),
-    }
-}
-
 fn members(w: &mut World) {
     let initialize = initialize_cluster(w);
     w.must(initialize);
     for node in 1..=LAST_NODE {
         w.must(report(node));
-        w.must(Action::ReserveNode { token: node });
     }
 }
 
 pub(crate) fn record_member(w: &mut World) -> Action {
     members(w);
     report(1_000)
-}
-
-pub(crate) fn reserve_node(w: &mut World) -> Action {
-    members(w);
-    Action::ReserveNode { token: 0 }
-}
-
-pub(crate) fn add_member(w: &mut World) -> Action {
-    members(w);
-    Action::AddMember(AddMember {
-        disk: 0,
-        info: info(),
-        role: Role::Voter,
-        token: LAST_NODE,
-        uses: 1,
-    })
 }
 
 /// Returns one of the longest names. They differ only at the end.

@@ -83,14 +83,11 @@ cases! {
     Action::RewindDate(_) => admin::rewind_date;
     Action::LogOut(..) => admin::log_out;
     Action::EndHoldOff => admin::end_hold_off;
-    Action::Bootstrap { .. } => admin::bootstrap_cluster;
     Action::Initialize(_) => admin::initialize_cluster;
     Action::AdmitName { .. } => admin::withdraw_name;
     Action::JoinMember(_) => admin::join_member;
     Action::NameMember { .. } => admin::name_member;
     Action::RecordMember(_) => admin::record_member;
-    Action::ReserveNode { .. } => admin::reserve_node;
-    Action::AddMember(_) => admin::add_member;
     Action::ChangeMember(_) => admin::change_member;
     Action::RemoveMember(_) => admin::remove_member;
     Action::RaiseClusterVersion(_) => admin::raise_cluster_version;

@@ -305,11 +305,10 @@ pub struct Problem {
     /// Set for [`Code::LockHeld`] and [`Code::LockNotFound`] if the lock has no holder, but is
     /// reserved for a waiting request that acquires several keys at once. Describes that request.
     pub reserved: Option<BlockingWaiter>,
-    /// True for [`Code::Forbidden`] if the request covers locks outside the API key's prefix. Nodes
-    /// of 0.2.0 do not report it.
+    /// True for [`Code::Forbidden`] if the request covers locks outside the API key's prefix.
     pub is_outside_prefix: bool,
     /// True for [`Code::LimitReached`] if the snapshot of an event stream exceeds 4 MiB, which no
-    /// retry fixes. Nodes of 0.2.0 do not report it.
+    /// retry fixes.
     pub is_snapshot_too_large: bool,
     /// The body as the server sent it, with `[redacted]` in place of any secret.
     pub body: String,

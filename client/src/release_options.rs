@@ -12,7 +12,7 @@ pub struct ReleaseOptions {
     /// The time for which the lock stays closed to all clients, up to 366 days. It ends earlier if
     /// the lease or the session ends.
     pub after: Duration,
-    /// The result of the work, for the lock's history. A cluster below version 3 does not record it.
+    /// The result of the work, for the lock's history.
     pub outcome: Option<JobOutcome>,
     /// A note on `outcome`, which every reader of the lock can see. It is cut to 256 bytes, and
     /// control characters become spaces. It is ignored if it is empty, or without `outcome`.

@@ -133,7 +133,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     }
     // Every layout of an action, including those that no sample is written in.
     for line in include_str!("../../lock/tests/formats.txt").lines() {
-        if line.trim_start_matches("Listed").starts_with("Action::") {
+        if line.starts_with("Action::") {
             let hex = line.split(' ').nth(1).expect("a line has bytes");
             let action = data_encoding::HEXLOWER
                 .decode(hex.as_bytes())

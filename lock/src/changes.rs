@@ -5,7 +5,7 @@ use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::logout::LoginGroup;
 use crate::names::Resource;
 use crate::record::{ClientKey, RecordKey};
-use crate::request::DedupId;
+use crate::request::IdempotencyId;
 use crate::state::changed::Changed;
 
 /// The keys of the records that were added, changed or deleted since the last checkpoint. A lock
@@ -16,7 +16,7 @@ pub struct Changes {
     pub(crate) roster: bool,
     pub(crate) locks: Changed<Resource>,
     pub(crate) node_records: Changed<NodeId>,
-    pub(crate) idempotency: Changed<DedupId>,
+    pub(crate) idempotency: Changed<IdempotencyId>,
     pub(crate) api_keys: Changed<KeyHash>,
     pub(crate) members: Changed<NodeId>,
     pub(crate) licences: Changed<LicenceId>,
@@ -26,7 +26,6 @@ pub struct Changes {
     pub(crate) audit: Changed<AuditId>,
     pub(crate) descriptions: Changed<ClaimId>,
     pub(crate) forced_releases: Changed<ClaimId>,
-    pub(crate) reserved_nodes: Changed<NodeId>,
     pub(crate) sessions: Changed<SessionId>,
     pub(crate) pinned_limits: Changed<Resource>,
     pub(crate) logouts: Changed<LoginGroup>,
@@ -49,7 +48,6 @@ impl Changes {
             + self.audit.len()
             + self.descriptions.len()
             + self.forced_releases.len()
-            + self.reserved_nodes.len()
             + self.sessions.len()
             + self.pinned_limits.len()
             + self.logouts.len()
@@ -65,9 +63,7 @@ impl Changes {
         let meta = self.meta.then_some(RecordKey::Meta).into_iter();
         let locks = self.locks.keys().cloned().map(RecordKey::Lock);
         let node_records = self.node_records.keys().copied().map(RecordKey::Node);
-        let idempotency = self.idempotency.keys().cloned().map(RecordKey::from);
-        let (texts, digests): (Vec<_>, Vec<_>) =
-            idempotency.partition(|key| matches!(key, RecordKey::Idempotency(_)));
+        let idempotency = self.idempotency.keys().cloned().map(RecordKey::Idempotency);
         let api_keys = self.api_keys.keys().copied().map(RecordKey::ApiKey);
         let members = self.members.keys().copied().map(RecordKey::Member);
         let licences = self.licences.keys().copied().map(RecordKey::Licence);
@@ -78,14 +74,12 @@ impl Changes {
         let descriptions = descriptions.map(RecordKey::Description);
         let forced_releases = self.forced_releases.keys().cloned();
         let forced_releases = forced_releases.map(RecordKey::ForcedRelease);
-        let reserved_nodes = self.reserved_nodes.keys().copied();
-        let reserved_nodes = reserved_nodes.map(RecordKey::ReservedNode);
         let sessions = self.sessions.keys().copied().map(RecordKey::Session);
         let pinned_limits = self.pinned_limits.keys().cloned();
         let pinned_limits = pinned_limits.map(RecordKey::PinnedLimit);
         meta.chain(locks)
             .chain(node_records)
-            .chain(texts)
+            .chain(idempotency)
             .chain(api_keys)
             .chain(members)
             .chain(licences)
@@ -94,10 +88,8 @@ impl Changes {
             .chain(audit)
             .chain(descriptions)
             .chain(forced_releases)
-            .chain(reserved_nodes)
             .chain(sessions)
             .chain(pinned_limits)
-            .chain(digests)
             .chain(self.roster.then_some(RecordKey::Roster))
             .chain(self.logouts.keys().copied().map(RecordKey::Logouts))
             .chain(self.trust_rules.keys().copied().map(RecordKey::TrustRule))
@@ -108,7 +100,7 @@ impl Changes {
 mod tests {
     use super::*;
     use crate::names::IdentityId;
-    use crate::request::{DigestId, KeyDigest, OperationKind};
+    use crate::request::{KeyDigest, OperationKind};
 
     #[test]
     fn keys_come_in_order() {
@@ -121,11 +113,11 @@ mod tests {
         changes.node_records.insert(2);
         changes.node_records.insert(1);
         changes.members.insert(1);
-        changes.idempotency.insert(DedupId::Digest(DigestId {
+        changes.idempotency.insert(IdempotencyId {
             digest: KeyDigest([1; 16]),
             identity: IdentityId::new("acme").expect("allowed"),
             operation: OperationKind::Acquire,
-        }));
+        });
         let keys: Vec<_> = changes.keys().collect();
         assert_eq!((changes.len(), keys.len()), (7, 7));
         assert!(keys.is_sorted(), "{keys:?}");

@@ -88,11 +88,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::BeginAudit(entry) => {
             return Ok(Outcome::Audited(state.audit_log.add(entry, state.wall_ms)));
         }
-        Action::AddMember(add) => return state.cluster.add(add).map(Outcome::MemberAdded),
         Action::JoinMember(join) => return state.cluster.join(join).map(Outcome::MemberAdded),
-        Action::ReserveNode { token } => {
-            return state.cluster.reserve(token).map(Outcome::NodeReserved);
-        }
         Action::CloseSession(close) => session::force_close(t, close)?,
         Action::EvictWaiter(evict) => force::evict(t, evict)?,
         Action::AddApiKey { hash, identity } => accounts::add_api_key(t, hash, &identity)?,
@@ -120,7 +116,7 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::Reattach(attachment) => reattach::run(t, &attachment),
         Action::DetachNode { node, incarnation } => detach_node::run(t, node, incarnation),
         // Every entry removes expired leases and waits. `Expire` only has a larger budget.
-        Action::Expire | Action::Bootstrap { .. } => {}
+        Action::Expire => {}
     }
     Ok(Outcome::Done)
 }

@@ -23,7 +23,6 @@ use logouts::LogoutLists;
 use sessions::Sessions;
 
 use crate::claim::LockMode;
-use crate::cluster_version::ClusterVersion;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
 use crate::key_set::{KeySet, LockKeys};
@@ -119,11 +118,6 @@ impl State {
             logouts: LogoutLists::restore(CowMap::new(hash_key)),
             lock_events: Vec::new(),
         }
-    }
-
-    #[inline]
-    pub(crate) fn cluster_version(&self) -> ClusterVersion {
-        self.cluster.settings().cluster_version
     }
 
     /// Emits a lock event for each key of a grant or wait. `lead` is the lock of the first key, or

@@ -163,7 +163,7 @@ pub struct ClusterInfo {
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub hold_off_ms: u64,
     /// The cluster's date, by which licences and API keys expire, in ms since 1970. It advances only
-    /// with log entries, so it lags in an idle cluster. Absent up to release 0.2.0.
+    /// with log entries, so it lags in an idle cluster.
     #[serde(default)]
     pub date_ms: u64,
     /// True if a write to the node's data directory has been pending for 3 s or longer. Such a node
@@ -241,7 +241,7 @@ pub struct MemberInfo {
     /// The member's node id.
     pub id: u64,
     /// The member's name: a DNS name or an IP address. A node and its replacement have the same
-    /// name. Empty if the member has none, as before cluster version 2.
+    /// name. Empty if the member has none.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub name: String,

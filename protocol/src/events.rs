@@ -126,8 +126,7 @@ pub struct LockEvent<S = String, M = Metadata> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub outcome_message: Option<S>,
-    /// The time for which the lock was held, in ms. Set on the event that ends a grant, unless the
-    /// grant is from before cluster version 2.
+    /// The time for which the lock was held, in ms. Set on the event that ends a grant.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_ms: Option<u64>,

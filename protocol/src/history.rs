@@ -40,8 +40,7 @@ pub struct HistoryRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub queued_ms: Option<u64>,
-    /// The time of the grant. Set together with `fencingToken`, except for some grants from before
-    /// cluster version 2.
+    /// The time of the grant. Set together with `fencingToken`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub granted_ms: Option<u64>,
@@ -120,7 +119,7 @@ pub struct HistoryPage {
     /// The current cluster time in ms: the time of the last log entry, plus the time since the node
     /// applied that entry.
     pub cluster_ms: u64,
-    /// The node's wall-clock time, in RFC 3339 format. Release 0.2.0 omits it.
+    /// The node's wall-clock time, in RFC 3339 format.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub now: Option<String>,

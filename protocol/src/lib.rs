@@ -3,7 +3,7 @@
 //! The doc comments of the fields are also the descriptions in `api/openapi.json`.
 //!
 //! - Responses ignore unknown fields, and enums keep unknown values, so that a client works with a
-//!   newer server. A field that was added after version 0.2.0 must have a default.
+//!   newer server. A field that was added after release 0.4.0 must have a default.
 //! - Requests reject unknown fields. Unset fields are not sent, so that older servers accept them.
 //! - The types on the server's hot paths have type parameters for their strings (`S`) and metadata
 //!   (`M`). The server uses borrowed types, and clients use the defaults.

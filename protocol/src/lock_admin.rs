@@ -62,8 +62,7 @@ pub struct WaitParty {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub fencing_token: Option<u64>,
-    /// Set for a grant: the time since the grant, in ms. Absent for a grant from before cluster
-    /// version 2.
+    /// Set for a grant: the time since the grant, in ms.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_for_ms: Option<u64>,

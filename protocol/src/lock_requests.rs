@@ -39,13 +39,13 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     pub keys: Option<Vec<S>>,
     /// Instead of `key`: a pool of 2 to 64 distinct keys, at most 4096 bytes in total. Exactly one
     /// of them is granted, as an exclusive lock, and `config.key` of the response names it. Counts
-    /// against the quota like one key. Requires cluster version 3.
+    /// against the quota like one key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default = "Option::default", deserialize_with = "key_array")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<String>>, min_items = 2, max_items = 64))]
     pub any_of: Option<Vec<S>>,
     /// The lease duration in ms, counted from the grant: 1 ms to 366 days, 10 s by default. A lease
-    /// above 24 h requires an exclusive lock, the `hold` permission and cluster version 3.
+    /// above 24 h requires an exclusive lock and the `hold` permission.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64, default = 10000))]
@@ -58,7 +58,7 @@ pub struct AcquireRequest<S = String, M = Metadata> {
     pub no_expiry: bool,
     /// If true, marks the lock as a hold, such as a deploy freeze, which any API key with the
     /// `hold` permission can force-release. Put its reason into `metadata.reason`. Requires an
-    /// exclusive lock without a session, the `hold` permission and cluster version 3.
+    /// exclusive lock without a session and the `hold` permission.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]
@@ -237,12 +237,12 @@ pub struct ExtendRequest<S = String> {
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub extend_by_ms: Option<u64>,
     /// Instead of `extendBy`: the new remaining lease in ms, which may be shorter than the current
-    /// one. Requires cluster version 3.
+    /// one.
     #[serde(rename = "lease", skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "number::<1, LONG_LEASE_MS_MAX, _, _>")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u64>, minimum = 1, maximum = 31622400000_u64))]
     pub lease_ms: Option<u64>,
-    /// Instead of `extendBy`: if true, the lease no longer expires. Requires cluster version 3.
+    /// Instead of `extendBy`: if true, the lease no longer expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "flag")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<bool>, default = false))]

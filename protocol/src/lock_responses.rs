@@ -177,12 +177,12 @@ pub struct LockInfo<S = String, M = Metadata> {
     /// True if the lock was acquired as a hold, such as a deploy freeze.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
-    /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
+    /// The time since the grant, in ms. Absent during a lock delay.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_for_ms: Option<u64>,
-    /// The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
-    /// before cluster version 2.
+    /// The id of the API key that acquired the lock, for example `key_7`. Absent during a lock
+    /// delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,
@@ -244,12 +244,12 @@ pub struct SharedHolder<S = String, M = Metadata> {
     #[serde(rename = "expiresIn")]
     #[cfg_attr(feature = "openapi", schema(maximum = 31622400000_u64))]
     pub expires_in_ms: u64,
-    /// The time since the grant, in ms. Absent for a grant from before cluster version 2.
+    /// The time since the grant, in ms. Absent during a lock delay.
     #[serde(rename = "heldFor", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub held_for_ms: Option<u64>,
-    /// The id of the API key that acquired the lock, for example `key_7`. Absent for a grant from
-    /// before cluster version 2.
+    /// The id of the API key that acquired the lock, for example `key_7`. Absent during a lock
+    /// delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub api_key: Option<String>,

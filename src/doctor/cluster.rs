@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use evermind_client::{Client, ClusterInfo, Code, ConnectError, Endpoint, Error, MemberInfo};
 use evermind_client::{LOOKUP_TIMEOUT, Resolver};
-use evermind_lock::cluster_version::{CLUSTER_VERSION_3, CLUSTER_VERSION_MAX};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_process::exit::Failure;
 use evermind_raft::api::DATE_TOLERANCE_MS;
 use futures_util::future::join_all;
@@ -236,11 +236,7 @@ fn date(cluster: &ClusterInfo) -> Option<Finding> {
     let message = format!(
         "the cluster's date is {ahead} ahead of this machine's clock, so licences and API keys expire early"
     );
-    let hint = if cluster.level < CLUSTER_VERSION_3 {
-        "correct the clocks, and run `evermind cluster upgrade`; the cluster then sets its date back"
-    } else {
-        "correct the clocks; the cluster sets its date back once the leader and a majority of the voters agree"
-    };
+    let hint = "correct the clocks; the cluster sets its date back once the leader and a majority of the voters agree";
     Some(Finding::error("date", message, hint))
 }
 

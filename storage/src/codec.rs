@@ -2,20 +2,14 @@
 //!
 //! The byte names the lowest cluster version in which the value may exist: see
 //! [`evermind_lock::cluster_version`]. So an older binary reports a value as too new instead of as
-//! damaged.
-//!
-//! | byte | meaning |
-//! | --- | --- |
-//! | 1 | a layout of cluster version 1, which later versions still write |
-//! | 2 | a development build before 0.2.0, whose version 2 had other layouts and rules; refused |
-//! | n + 1 | cluster version n, from 2 on |
+//! damaged. Unpublished builds wrote the bytes 1 to 4, with other layouts and rules.
 
 use bincode::de::read::{Reader as _, SliceReader};
 use bincode::de::{BorrowDecode as _, Decoder as _, DecoderImpl};
 use bincode::enc::write::Writer;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::serde::BorrowCompat;
-use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_MAX};
+use evermind_lock::cluster_version::{CLUSTER_VERSION_5, CLUSTER_VERSION_MAX};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -25,9 +19,6 @@ use serde::de::DeserializeOwned;
 /// The largest value is a lock with a full queue: see the test `a_full_queue_can_be_stored`.
 pub const VALUE_BYTES_MAX: usize = 128 << 20;
 
-/// The version byte with which development builds before 0.2.0 wrote cluster version 2.
-const DEVELOPMENT_BYTE: u8 = 2;
-
 /// The reason why this binary cannot read intact data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {
@@ -36,14 +27,8 @@ pub enum Unsupported {
         "written by cluster version {0}, but this binary supports only versions up to {CLUSTER_VERSION_MAX}"
     )]
     TooNew(u8),
-    /// A development build before 0.2.0 wrote the data at cluster version 2.
-    #[error(
-        "written by a development build before 0.2.0, whose cluster version 2 had other layouts \
-         and rules"
-    )]
-    Development,
-    /// The data needs the rules of cluster version 1, which this binary does not have.
-    #[error("written at cluster version 1 (release 0.1.0), which this binary no longer supports")]
+    /// The data needs layouts and rules that this binary does not have.
+    #[error("written by a build older than release 0.4.0, whose formats this binary cannot read")]
     TooOld,
 }
 
@@ -54,35 +39,23 @@ impl Unsupported {
             Self::TooNew(_) => {
                 "nothing is damaged and no data was changed: use a newer version of evermind"
             }
-            Self::Development => {
+            Self::TooOld => {
                 "nothing is damaged and no data was changed: use the build that wrote the data, \
                  or create a new cluster with empty data directories. The data cannot be converted"
-            }
-            Self::TooOld => {
-                "nothing is damaged and no data was changed: run the cluster with release 0.2.0 (from \
-                 a backup, restore it with 0.2.0 first). Use that release for `evermind cluster upgrade`, \
-                 then `evermind backup save FILE`. Stop all nodes, and use this release for \
-                 `evermind restore --from FILE --data-dir EMPTY_DIR`"
             }
         }
     }
 }
 
-/// Returns the byte that stands for `cluster_version` in stored and sent data.
-pub fn version_byte(cluster_version: u8) -> u8 {
-    cluster_version.saturating_add(u8::from(cluster_version >= DEVELOPMENT_BYTE))
-}
-
-/// Returns the cluster version that a stored or sent byte stands for. Fails if it is the byte of a
-/// development build, or if the version is above [`CLUSTER_VERSION_MAX`].
-pub fn supported_version(byte: u8) -> Result<u8, Unsupported> {
-    let cluster_version = byte - u8::from(byte > DEVELOPMENT_BYTE);
-    if byte == DEVELOPMENT_BYTE {
-        Err(Unsupported::Development)
-    } else if cluster_version > CLUSTER_VERSION_MAX {
-        Err(Unsupported::TooNew(cluster_version))
+/// Checks that this binary can read data with this version byte. No build writes the byte 0, so it
+/// passes here, and [`decode`] reports it as damage.
+pub fn check_version(byte: u8) -> Result<(), Unsupported> {
+    if (1..CLUSTER_VERSION_5).contains(&byte) {
+        Err(Unsupported::TooOld)
+    } else if byte > CLUSTER_VERSION_MAX {
+        Err(Unsupported::TooNew(byte))
     } else {
-        Ok(cluster_version)
+        Ok(())
     }
 }
 
@@ -123,12 +96,12 @@ fn config<const BYTES_MAX: usize>() -> bincode::config::Configuration<
 /// # Panics
 /// If bincode cannot encode the value, which never happens for Evermind's stored types.
 pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    encode_at(CLUSTER_VERSION_1, value, out);
+    encode_at(CLUSTER_VERSION_5, value, out);
 }
 
 /// Appends the encoding of `value` to `out`, tagged as requiring `cluster_version` or later.
 pub fn encode_at<T: Serialize>(cluster_version: u8, value: &T, out: &mut Vec<u8>) {
-    out.push(version_byte(cluster_version));
+    out.push(cluster_version);
     bincode::serde::encode_into_std_write(value, out, config::<VALUE_BYTES_MAX>())
         .expect("stored types always encode with bincode");
 }
@@ -158,7 +131,8 @@ pub fn encode_unversioned<T: Serialize>(value: &T, write: impl FnMut(&[u8])) {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     const DECODED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
     let (byte, body) = bytes.split_first().ok_or(CodecError::Empty)?;
-    if supported_version(*byte)? < CLUSTER_VERSION_1 {
+    check_version(*byte)?;
+    if *byte == 0 {
         return Err(DecodeError::Other("invalid version byte").into());
     }
     let mut decoder = DecoderImpl::new(SliceReader::new(body), config::<DECODED_BYTES_MAX>(), ());
@@ -181,10 +155,13 @@ mod tests {
 
     #[test]
     fn the_version_bytes_never_change() {
-        assert_eq!([1, 2, 3].map(version_byte), [1, 3, 4]);
-        assert_eq!([1, 3].map(supported_version), [Ok(1), Ok(2)]);
-        assert_eq!(supported_version(2), Err(Unsupported::Development));
-        assert_eq!(supported_version(100), Err(Unsupported::TooNew(99)));
+        assert_eq!(encode(&7_u8), [5, 7]);
+        for byte in 1..=4 {
+            assert_eq!(check_version(byte), Err(Unsupported::TooOld));
+        }
+        assert_eq!(check_version(5), Ok(()));
+        let next = CLUSTER_VERSION_MAX + 1;
+        assert_eq!(check_version(next), Err(Unsupported::TooNew(next)));
         let damaged = decode::<u8>(&[0, 0]);
         assert!(matches!(damaged, Err(CodecError::Malformed(_))));
     }

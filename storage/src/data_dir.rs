@@ -177,8 +177,6 @@ impl DataDir {
         let settled = NodeFile {
             enrolment: enrolment(member.cluster),
             node,
-            // Release 0.1.0 created the log before the enrolment. That log is empty.
-            initialized: false,
             ..before
         };
         self.update(disk, settled)?;
@@ -187,7 +185,7 @@ impl DataDir {
     }
 
     /// Returns the name and bootstrap plan of a directory that has a cluster. Stores `name` first if
-    /// the directory has none, as after a restore or an upgrade. Blocks.
+    /// the directory has none, as after a restore. Blocks.
     ///
     /// # Errors
     /// If the directory has another name, or on an I/O error.

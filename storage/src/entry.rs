@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_1;
+use evermind_lock::cluster_version::CLUSTER_VERSION_5;
 use evermind_lock::command::Action;
 use openraft::{EmptyNode, EntryPayload, Membership};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::codec::{self, CodecError, Unsupported};
+use crate::codec::{self, CodecError};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 
 /// Deserializes a log index. Rejects `u64::MAX`, because the next index would overflow.
@@ -198,13 +198,13 @@ enum PayloadRef<'a> {
 /// Appends the encoding of an entry to `out`.
 pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     let LogIdRecord { term, index } = entry.log_id.into();
-    let mut cluster_version = CLUSTER_VERSION_1;
+    let mut cluster_version = CLUSTER_VERSION_5;
     let payload = match &entry.payload {
         EntryPayload::Blank => PayloadRef::Blank,
         EntryPayload::Normal(proposal) => {
             cluster_version = match &proposal.command.action {
-                // Later entries follow the rules of that version, even in the layouts of version 1.
-                Action::RaiseClusterVersion(raised) => CLUSTER_VERSION_1.max(*raised),
+                // Later entries follow the rules of that version, even in older layouts.
+                Action::RaiseClusterVersion(raised) => CLUSTER_VERSION_5.max(*raised),
                 action => action.cluster_version(),
             };
             PayloadRef::Normal(proposal)
@@ -222,21 +222,10 @@ pub fn encode(entry: &Entry, out: &mut Vec<u8>) {
     );
 }
 
-/// Decodes a log entry. Fails if `bytes` is malformed, is [`Unsupported`], or has trailing bytes.
+/// Decodes a log entry. Fails if `bytes` is malformed, is [`codec::Unsupported`], or has trailing
+/// bytes.
 pub fn decode(bytes: &[u8]) -> Result<Entry, CodecError> {
-    let entry = codec::decode::<EntryRecord>(bytes)?;
-    if let PayloadRecord::Normal(proposal) = &entry.payload {
-        match proposal.command.action {
-            // The entries that follow need the rules of version 1, and nothing else shows that.
-            Action::Bootstrap { .. } => return Err(Unsupported::TooOld.into()),
-            // Only development builds raised the cluster version in an entry of an older version.
-            Action::RaiseClusterVersion(raised) if raised > codec::supported_version(bytes[0])? => {
-                return Err(Unsupported::Development.into());
-            }
-            _ => {}
-        }
-    }
-    Ok(entry.into())
+    codec::decode::<EntryRecord>(bytes).map(Entry::from)
 }
 
 #[cfg(test)]
@@ -329,6 +318,6 @@ mod tests {
     fn the_bytes_of_a_blank_entry_never_change() {
         let mut bytes = Vec::new();
         encode(&entries()[0], &mut bytes);
-        assert_eq!(bytes, [1, 3, 10, 0]);
+        assert_eq!(bytes, [5, 3, 10, 0]);
     }
 }

@@ -21,5 +21,4 @@ mod streams;
 mod terminal;
 #[cfg(target_os = "linux")]
 mod top;
-mod upgrade;
 mod waiting;

@@ -1,16 +1,17 @@
 //! Data that a release has written, which every version that upgrades from it must read.
 //!
 //! `releases/VERSION.tar.gz` has a data directory, a backup, and the responses that the release
-//! gave after a start from that directory. An archive is never changed.
+//! gave after a start from that directory. An archive is never changed. Until this version is
+//! published its formats may change, so its archive is recorded anew for each run.
 
 mod node;
 mod recording;
-mod redis;
-mod retired;
+mod refused;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
@@ -18,6 +19,32 @@ use self::node::{API_KEY, Node};
 use crate::permit::Permit;
 
 const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/smoke/releases");
+/// The published releases that this version upgrades from, and this version once it is published.
+const PUBLISHED: &[&str] = &[];
+const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The archive of each published release, and of this version.
+static RECORDED: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
+    let mut archives: Vec<_> = PUBLISHED.iter().copied().map(published).collect();
+    if !PUBLISHED.contains(&THIS_VERSION) {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = dir.path().join("archive.tar.gz");
+        recording::record(&archive);
+        archives.push(fs::read(archive).unwrap());
+    }
+    archives
+});
+
+/// Reads the archive of a published release. With `UPDATE_GOLDEN`, records a missing one of this
+/// version first.
+fn published(version: &str) -> Vec<u8> {
+    let archive = Path::new(ARCHIVES).join(format!("{version}.tar.gz"));
+    if version == THIS_VERSION && !archive.exists() && std::env::var_os("UPDATE_GOLDEN").is_some() {
+        recording::record(&archive);
+    }
+    fs::read(archive)
+        .expect("no archive: UPDATE_GOLDEN=1 cargo test --test smoke the_backup_of_each")
+}
 
 fn tar(verb: &str, archive: &Path, dir: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
@@ -28,17 +55,14 @@ fn tar(verb: &str, archive: &Path, dir: &Path, members: &[&str]) {
 
 /// Returns a stopped node with the data of each release.
 fn releases() -> Vec<Node> {
-    let files = fs::read_dir(ARCHIVES).unwrap();
-    let archives = files.map(|file| file.unwrap().path());
-    let unpack = |archive: PathBuf| {
+    let unpack = |bytes| {
         let node = Node::prepare();
+        let archive = node.dir().join("archive.tar.gz");
+        fs::write(&archive, bytes).unwrap();
         tar("-xz", &archive, node.dir(), &[]);
         node
     };
-    let is_archive = |path: &PathBuf| path.extension().is_some_and(|end| end == "gz");
-    let nodes: Vec<_> = archives.filter(is_archive).map(unpack).collect();
-    assert!(!nodes.is_empty(), "{ARCHIVES} has no archive");
-    nodes
+    RECORDED.iter().map(unpack).collect()
 }
 
 fn exchanges(node: &Node) -> Vec<Value> {
@@ -81,7 +105,7 @@ fn the_data_directory_of_each_release_opens() {
     releases().iter().for_each(assert_responds_as_recorded);
 }
 
-/// Fails if a rule of a released cluster version has changed.
+/// Fails if a rule of a published cluster version has changed.
 #[test]
 fn the_log_of_each_release_replays_to_the_recorded_state() {
     let _permit = Permit::acquire();
@@ -109,17 +133,4 @@ fn the_backup_of_each_release_is_restored() {
         });
         assert_ne!(compared.count(), 0);
     }
-}
-
-#[test]
-fn this_version_has_an_archive() {
-    let _permit = Permit::acquire();
-    let archive = Path::new(ARCHIVES).join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
-    if !archive.exists() && std::env::var_os("UPDATE_GOLDEN").is_some() {
-        recording::record(&archive);
-    }
-    assert!(
-        archive.exists(),
-        "UPDATE_GOLDEN=1 cargo test --test smoke this_version_has_an_archive"
-    );
 }

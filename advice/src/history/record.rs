@@ -54,7 +54,7 @@ pub struct Entry {
     pub queued: Option<(u64, u64)>,
     /// The fencing token of the grant.
     pub fencing_token: Option<u64>,
-    /// The time of the grant. Unknown for some grants from before cluster version 2.
+    /// The time of the grant.
     pub granted_ms: Option<u64>,
     /// The time at which the exclusive grant became a shared one.
     pub downgraded_ms: Option<u64>,

@@ -323,7 +323,6 @@ fn forbidden(missing: Missing) -> Problem {
         Missing::Force => {
             "the API key lacks the `force` permission, which is required to force-release a lock, evict a waiter, change a limit or close a session by its name"
         }
-        // The command line of 0.2.0 looks for "its prefix".
         Missing::Prefix => {
             "the API key is restricted to locks whose keys start with its prefix, and the request covers other locks: see `evermind keys list`"
         }
@@ -363,7 +362,6 @@ fn member(refusal: MemberRefusal) -> Problem {
         MemberRefusal::LastVoter => {
             conflict("this is the last voter: add another voter first".to_owned())
         }
-        MemberRefusal::TokenUsed => conflict("the join token is used up".to_owned()),
         MemberRefusal::NotAdmitted => conflict("the cluster has not admitted this name".to_owned()),
         MemberRefusal::NameInUse(node) => {
             conflict(format!("node {node} has this name at another address"))

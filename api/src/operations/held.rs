@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Action, Idempotency};
 use evermind_lock::key_set::KeySet;
 use evermind_lock::limits::NO_EXPIRY;
@@ -78,11 +77,7 @@ pub(crate) async fn release<B: Backend>(
     let soft_fail = wanted.soft_fail;
     let soften = |problem: Problem| problem.soften(soft_fail);
     let caller = caller.key().map_err(soften)?;
-    let mut release = wanted.action(caller.id, idempotency);
-    // An outcome must not cost the release in a cluster that cannot record it yet.
-    release
-        .outcome
-        .take_if(|_| state.cluster_version() < CLUSTER_VERSION_3);
+    let release = wanted.action(caller.id, idempotency);
     let backend = &state.backend;
     let identity = &caller.identity;
     let releasing = match acceptance {

@@ -149,12 +149,6 @@ impl<B: Backend> AppState<B> {
         read.now_or_never()?.ok()?
     }
 
-    /// Returns the cluster version that this node has applied.
-    pub(crate) fn cluster_version(&self) -> u8 {
-        self.find_local(|table| Some(table.cluster_version()))
-            .unwrap_or_default()
-    }
-
     /// Returns Unix time, in ms.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.backend.now_ms(Clock::Wall)

@@ -10,7 +10,6 @@ use data_encoding::HEXLOWER;
 use evermind_lock::command::Action;
 use evermind_lock::names::IdentityId;
 use evermind_protocol::{Code, ConsoleTicket};
-use evermind_raft::api::NodeError;
 use http::header::{AUTHORIZATION, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use serde::{Deserialize, Serialize};
@@ -204,9 +203,7 @@ async fn replicate_logout<B: Backend>(
     if decided.is_err() {
         state.browsers.log_out_locally(browser);
     }
-    if !matches!(decided, Err(NodeError::NotUpgraded)) {
-        respond::write(state, ready(decided), respond::done).await?;
-    }
+    respond::write(state, ready(decided), respond::done).await?;
     Ok(())
 }
 

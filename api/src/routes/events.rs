@@ -185,7 +185,6 @@ async fn answer<B: Backend>(
         );
         let (mut page, position) = respond::read(state.limits.answer_margin, snapshot).await?;
         if page.next_after.is_some() && !query.is_exact {
-            // The Rust client of 0.2.0 looks for "snapshot exceeds".
             let detail = "the snapshot exceeds 4 MiB: use a longer `prefix`. Alternatively, get a cursor with `wait=0`, list the locks page by page, and then watch with `after=<cursor>`";
             return Err(Problem::new(Code::LimitReached, detail).facts(Facts {
                 snapshot_too_large: Some(true),

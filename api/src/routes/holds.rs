@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Acquire, Claim, KeyId};
 use evermind_lock::key_terms::{KeyTerms, Permission};
 use evermind_lock::limits::{LONG_LEASE_MS_MAX, NO_EXPIRY};
@@ -101,11 +100,8 @@ async fn find_api_key<B: Backend>(
     identity: &IdentityId,
     key: &str,
 ) -> Result<KeyId, Problem> {
-    // This read also brings the node up to date for the search.
-    let version = respond::read_table(state, Consistency::Linearizable, LockTable::cluster_version);
-    if version.await? < CLUSTER_VERSION_3 {
-        return Err(NodeError::NotUpgraded.into());
-    }
+    // Brings the node up to date for the search.
+    respond::read_table(state, Consistency::Linearizable, |_| ()).await?;
     let now_ms = state.wall_ms();
     let may_hold = |terms: &KeyTerms| {
         !terms.has_expired(now_ms)

@@ -70,7 +70,7 @@ pub(crate) async fn create<B: Backend>(
 /// Create an API key of a licence
 ///
 /// Needs no licence key, so it also works for a built-in licence. Each request creates a new key,
-/// which is shown only in this response. Requires cluster version 3.
+/// which is shown only in this response.
 #[cfg_attr(test, utoipa::path(
     post, path = "/admin/licences/{id}/keys", operation_id = "createLicenceApiKey",
     params(param::LicenceId),

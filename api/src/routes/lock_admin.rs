@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
 use bytes::Bytes;
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Action, EvictWaiter, ForceRelease, KeyId, SetLimit};
 use evermind_lock::key_terms::Permission;
 use evermind_lock::limits::PERMITS_MAX;
@@ -187,7 +186,7 @@ pub(crate) async fn release<B: Backend>(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     // Only the state machine can tell whether the grant is one that `hold` may end.
-    let permission = if state.cluster_version() >= CLUSTER_VERSION_3 && who.may_hold(&state) {
+    let permission = if who.may_hold(&state) {
         Permission::Hold
     } else {
         Permission::Force

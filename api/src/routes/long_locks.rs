@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{KeyId, LicenceId};
 use evermind_lock::limits::LEASE_MS_MAX;
 use evermind_lock::names::IdentityId;
@@ -32,7 +31,7 @@ pub(super) async fn report<B: Backend>(
     deleted: Response<Body>,
 ) -> Response<Body> {
     let licence = state.find_local(|table| table.licence(licence, 0));
-    let Some(licence) = licence.filter(|_| state.cluster_version() >= CLUSTER_VERSION_3) else {
+    let Some(licence) = licence else {
         return deleted;
     };
     let mut locks = Vec::new();

@@ -34,7 +34,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// Creates an API key without a secret. A request whose bearer token is a JSON Web Token that matches
 /// the rule acts as this key. It is listed and deleted like any other key. An issuer that does not
-/// respond causes only a warning. Requires cluster version 3.
+/// respond causes only a warning.
 #[cfg_attr(test, utoipa::path(
     post, path = "/admin/licences/{id}/trust-rules", operation_id = "createTrustRule",
     params(param::LicenceId),

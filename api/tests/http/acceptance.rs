@@ -56,7 +56,7 @@ async fn the_head_precedes_the_commit_and_the_body_is_the_outcome() {
             r#""code":"outcome_unknown""#,
         ),
     ] {
-        let server = Server::upgraded().await;
+        let server = Server::start(Answer::Apply).await;
         let release = hold(&server, "a", 5_000).await;
         let mut stream = begin(
             &server,
@@ -86,7 +86,7 @@ async fn the_head_precedes_the_commit_and_the_body_is_the_outcome() {
 
 #[tokio::test]
 async fn only_a_holder_that_asks_with_1_to_60_s_left_is_accepted() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (lease_ms, expected) in [(999, 200), (1_000, 202), (60_000, 202), (60_001, 200)] {
         let release = hold(&server, "a", lease_ms).await;
         assert_eq!(
@@ -106,7 +106,7 @@ async fn only_a_holder_that_asks_with_1_to_60_s_left_is_accepted() {
 
 #[tokio::test]
 async fn a_release_that_deduplication_will_not_execute_is_not_accepted() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (lines, expected) in [
         // An unknown client, a new one, a replay, the next operation, and a settled one.
         (&[PREFER, CLIENT, "evermind-operation: 1/1"][..], 409),
@@ -128,7 +128,7 @@ async fn a_release_that_deduplication_will_not_execute_is_not_accepted() {
 
 #[tokio::test]
 async fn a_batch_is_accepted_only_as_a_whole() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (op, body, expected) in [
         ("release", hold(&server, "b", 5_000).await, 202),
         ("release", json!({ "key": "free", "uuid": "u" }), 200),
@@ -169,7 +169,7 @@ async fn a_node_invites_clients_while_it_leads_and_half_of_its_connections_are_f
 
 #[tokio::test]
 async fn an_accepted_release_keeps_its_outcome() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let mut release = hold(&server, "a", 5_000).await;
     release["outcome"] = json!("success");
     assert_eq!(status(&server, RELEASE, &[PREFER], &release).await, 202);

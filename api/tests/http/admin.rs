@@ -1,7 +1,6 @@
 //! `/admin/licences`, the routes of the operator.
 
 use evermind_api::SecretKind;
-use evermind_lock::command::Action;
 use evermind_lock::outcome::Refusal;
 use evermind_raft::api::NodeError;
 use serde_json::json;
@@ -254,7 +253,7 @@ async fn a_backup_is_sent_as_it_is() {
 
 #[tokio::test]
 async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let path = "/admin/cluster/level";
     (server.fake.state).send_modify(|state| state.are_members_silent = true);
     let refused = server.admin("POST", path, None).await;
@@ -268,11 +267,10 @@ async fn an_upgrade_needs_a_response_from_every_member_unless_it_is_forced() {
 
 #[tokio::test]
 async fn an_operator_ends_the_hold_off() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let path = "/admin/cluster/hold-off";
     assert_eq!(server.admin("DELETE", path, None).await.status, 204);
     assert_eq!(server.fake.commands(), ["EndHoldOff"]);
-    assert_eq!(Action::EndHoldOff.cluster_version(), 2);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::{ADMIN_TOKEN, Reply, Server, read_to_close};
 
@@ -14,7 +15,7 @@ const FIRST_KEY: &str = "/admin/cluster/first-key";
 
 #[tokio::test]
 async fn a_member_answers_a_bootstrap_and_changes_nothing() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let path = |query| format!("/admin/cluster/bootstrap?{query}");
     let reply = server.admin("POST", &path("members=a:1,b:1"), None).await;
     assert_eq!(reply.json(), json!({ "clusterId": "c1c1c1c1" }));
@@ -39,7 +40,7 @@ async fn a_member_answers_a_bootstrap_and_changes_nothing() {
 async fn the_first_key_is_added_once_and_stays_deleted() {
     const KEY: &str = "a-key-of-the-operator";
     let body = json!({ "apiKey": KEY }).to_string();
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let add = async || server.admin("POST", FIRST_KEY, Some(&body)).await.status;
     let read = async || server.call("GET", "/v1/locks", KEY, None).await.status;
     assert_eq!([add().await, add().await, read().await], [204, 204, 200]);
@@ -61,7 +62,7 @@ async fn the_first_key_is_added_once_and_stays_deleted() {
 
 #[tokio::test]
 async fn a_name_is_validated_admitted_and_audited() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     server.fake.apply(Action::Initialize(Initialize {
         cluster_version: 2,
         global_prefix: "Evermind".into(),

@@ -191,7 +191,7 @@ async fn a_failed_login_reports_its_reason() {
 
 #[tokio::test]
 async fn a_ticket_logs_in_once_and_only_as_its_creator() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     assert_eq!(
         server
             .call("POST", "/console/ticket", "wrong", None)

@@ -361,7 +361,7 @@ async fn every_change_that_can_unblock_a_client_is_sent_by_default() {
 
 #[tokio::test]
 async fn an_unread_long_poll_counts_as_a_subscriber() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let app = App::new(server.fake.clone(), Limits::default(), Access::default());
     let poll = async || {
         let request = http::Request::get("/v1/events?wait=0")

@@ -7,24 +7,18 @@ use crate::support::script::API_KEY;
 use crate::support::server::Server;
 
 #[tokio::test]
-async fn an_outcome_is_proposed_only_from_cluster_version_3() {
-    for (server, is_kept) in [
-        (Server::upgraded().await, true),
-        (Server::start(Answer::Apply).await, false),
-    ] {
-        let body =
-            json!({"key": "k", "uuid": "ann", "outcome": "failure", "outcomeMessage": "exit 3"});
-        assert_eq!(server.lock("release", API_KEY, body).await.status, 200);
-        let outcome = server.fake.releases().remove(0).outcome;
-        let outcome =
-            outcome.map(|outcome| (outcome.is_success, outcome.message.unwrap().to_string()));
-        assert_eq!(outcome, is_kept.then(|| (false, "exit 3".to_owned())));
-    }
+async fn an_outcome_is_proposed_with_its_message() {
+    let server = Server::start(Answer::Apply).await;
+    let body = json!({"key": "k", "uuid": "ann", "outcome": "failure", "outcomeMessage": "exit 3"});
+    assert_eq!(server.lock("release", API_KEY, body).await.status, 200);
+    let outcome = server.fake.releases().remove(0).outcome.unwrap();
+    assert!(!outcome.is_success);
+    assert_eq!(outcome.message.unwrap().to_string(), "exit 3");
 }
 
 #[tokio::test]
 async fn a_release_can_be_repeated_without_its_outcome() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for outcome in [Some("success"), None] {
         let body = json!({"key": "k", "uuid": "ann", "outcome": outcome});
         let batch = json!([{"op": "release", "body": body, "idempotencyKey": "i"}]);
@@ -37,7 +31,7 @@ async fn a_release_can_be_repeated_without_its_outcome() {
 
 #[tokio::test]
 async fn an_invalid_outcome_is_named() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let long = "é".repeat(129);
     for (outcome, message, named) in [
         (Some("ok"), None, "outcome must"),

@@ -244,7 +244,7 @@ async fn an_empty_key_is_reported_as_missing() {
 
 #[tokio::test]
 async fn an_operator_creates_a_key_of_the_built_in_licence() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (path, body) = ("/admin/licences/lic_1/keys", Some(r#"{"prefix":"k"}"#));
     let created = server.admin("POST", path, body).await.json();
     let key = created["apiKey"].as_str().unwrap();

@@ -210,7 +210,7 @@ async fn the_operator_can_read_stale_state() {
 
 #[tokio::test]
 async fn the_config_has_the_terms_of_the_first_request() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (key, first, shown) in [("a", Some("ann"), Some(json!("ann"))), ("b", None, None)] {
         let body = |owner| json!({ "key": key, "uuid": "u", "owner": owner }).to_string();
         server.post("/lock/acquire", body(first)).await;

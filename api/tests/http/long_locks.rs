@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::support::fake::Answer;
 use crate::support::script::{API_KEY, LICENCE_KEY};
 use crate::support::server::{ADMIN_TOKEN, Server};
 
@@ -9,7 +10,7 @@ const DAY_MS: u64 = 86_400_000;
 
 #[tokio::test]
 async fn a_lease_without_expiry_is_shown_as_366_days() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let key = server.holding_key().await;
     let acquire = json!({"key": "a", "uuid": "u", "noExpiry": true});
     let grant = server.lock("acquire", &key, acquire).await.json();
@@ -35,7 +36,7 @@ async fn a_lease_without_expiry_is_shown_as_366_days() {
 
 #[tokio::test]
 async fn a_long_lease_needs_the_permission() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let key = server.acme_key(None).await;
     server
         .lock("acquire", &key, json!({"key": "a", "uuid": "u"}))
@@ -55,7 +56,7 @@ async fn a_long_lease_needs_the_permission() {
 
 #[tokio::test]
 async fn conflicting_fields_are_both_named() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let session = format!("evs_{:032}", 0);
     for (operation, fields) in [
         ("acquire", json!({"noExpiry": true, "lease": 1})),
@@ -82,7 +83,7 @@ async fn conflicting_fields_are_both_named() {
 
 #[tokio::test]
 async fn setting_a_lease_is_no_retry_of_adding_to_it() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (field, status) in [("extendBy", 200), ("lease", 422)] {
         let body = json!({"key": "k", "uuid": "ann", field: 9});
         let batch = json!([{"op": "extend", "body": body, "idempotencyKey": "i"}]);
@@ -95,7 +96,7 @@ async fn setting_a_lease_is_no_retry_of_adding_to_it() {
 
 #[tokio::test]
 async fn a_hold_explains_itself_and_a_colleague_ends_it() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let body = Some(r#"{"key":"deploy","reason":"freeze","owner":"ann"}"#);
     let plain = server.acme_key(None).await;
     assert_eq!(
@@ -139,7 +140,7 @@ async fn a_hold_explains_itself_and_a_colleague_ends_it() {
 
 #[tokio::test]
 async fn deleting_a_key_lists_its_own_long_locks() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (name, count) in [("many", 101), ("one", 1), ("none", 0)] {
         let key = server.holding_key().await;
         server
@@ -172,7 +173,7 @@ async fn deleting_a_key_lists_its_own_long_locks() {
 
 #[tokio::test]
 async fn the_first_api_key_may_hold_but_an_issued_one_may_not() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let body = Some(r#"{"key":"a","reason":"r","lease":5}"#);
     let held = server
         .admin("POST", "/admin/holds/tests", body)

@@ -111,7 +111,7 @@ fn bearer_for(path: &str) -> &'static str {
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "one request for each response type")]
 async fn successful_responses_have_every_documented_property() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let session = server.post("/v1/sessions", r#"{"ttl":5000}"#).await.json()["id"].clone();
     let in_session = json!({ "key": "lost", "session": session }).to_string();
     let keep_alive = json!({ "session": session }).to_string();

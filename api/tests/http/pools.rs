@@ -2,12 +2,13 @@
 
 use serde_json::json;
 
+use crate::support::fake::Answer;
 use crate::support::script::API_KEY;
 use crate::support::server::Server;
 
 #[tokio::test]
 async fn a_grant_names_its_member_and_a_refusal_a_holder() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let pool = json!({"anyOf": ["z", "k"], "wait": 0, "lockDelay": 5});
     let grant = server.lock("acquire", API_KEY, pool.clone()).await.json();
     assert_eq!(grant["config"]["key"], "z");
@@ -27,7 +28,7 @@ async fn a_grant_names_its_member_and_a_refusal_a_holder() {
 
 #[tokio::test]
 async fn an_invalid_pool_is_named() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let many: Vec<_> = (0..65).map(|number| number.to_string()).collect();
     for mut body in [
         json!({"anyOf": ["a", "b", "a"]}),
@@ -56,7 +57,7 @@ async fn an_invalid_pool_is_named() {
 
 #[tokio::test]
 async fn a_scoped_key_neither_takes_nor_sees_other_members() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (whole, scoped) = (
         server.acme_key(None).await,
         server.acme_key(Some("a/")).await,
@@ -93,7 +94,7 @@ async fn a_scoped_key_neither_takes_nor_sees_other_members() {
 
 #[tokio::test]
 async fn a_retry_gets_the_same_member_and_is_no_multi_key_request() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let batch = ["anyOf", "anyOf", "keys"]
         .map(|field| json!({"op": "acquire", "body": {field: ["k", "z"]}, "idempotencyKey": "i"}));
     let results = server

@@ -237,7 +237,7 @@ async fn unknown_paths_and_methods_are_problems() {
 
 #[tokio::test]
 async fn a_lock_that_is_released_with_a_delay_stays_closed() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     server
         .post("/lock/acquire", r#"{"key":"cron","uuid":"u"}"#)
         .await;

@@ -132,7 +132,7 @@ async fn lock(server: &Server, api_key: &str, session: &Value, key: &str) -> u64
 
 #[tokio::test]
 async fn sessions_are_listed_without_their_ids() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (acme, ci) = (
         server.acme_key(None).await,
         server.acme_key(Some("ci/")).await,
@@ -177,7 +177,7 @@ async fn sessions_are_listed_without_their_ids() {
 
 #[tokio::test]
 async fn a_session_is_closed_by_force_under_its_name() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (acme, ci) = (
         server.acme_key(None).await,
         server.acme_key(Some("ci/")).await,
@@ -229,7 +229,7 @@ async fn a_session_is_closed_by_force_under_its_name() {
 
 #[tokio::test]
 async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (acme, ci) = (
         server.acme_key(None).await,
         server.acme_key(Some("ci")).await,
@@ -260,7 +260,7 @@ async fn a_keep_alive_reports_forced_releases_within_the_prefix() {
 
 #[tokio::test]
 async fn a_deadlock_is_shown_only_to_those_who_may_read_all_its_locks() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     for (number, owner) in [(1, "ann"), (2, "bob")] {
         let step = SessionStep::Open {
             ttl_ms: 60_000,

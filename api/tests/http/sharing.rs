@@ -90,7 +90,7 @@ async fn refusals_of_shared_locks_have_their_codes() {
 
 #[tokio::test]
 async fn a_semaphore_shows_its_holders() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let acquire = json!({
         "key": "semaphore", "limit": 5, "permits": 2, "lease": 5000, "fifo": true,
         "owner": "ann@desk:12", "metadata": { "job": 7 },
@@ -171,7 +171,7 @@ async fn extend_and_release_repeat_their_keys() {
 
 #[tokio::test]
 async fn max_hold_names_the_writer_that_limits_a_reader() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let extend = r#"{"key":"db","uuid":"u","extendBy":100000}"#;
     server
         .post(
@@ -205,7 +205,7 @@ async fn max_hold_names_the_writer_that_limits_a_reader() {
 
 #[tokio::test]
 async fn a_reserved_lock_names_its_waiter() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let ticket = server.fake.queue(TESTS, "tests", &["free", "k"]);
     for (reply, status) in [
         (
@@ -243,7 +243,7 @@ async fn a_reserved_lock_names_its_waiter() {
 
 #[tokio::test]
 async fn a_refusal_names_the_owner_of_any_key_of_a_multi_key_lock() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     server
         .post("/lock/acquire", r#"{"keys":["a","b"],"owner":"ann"}"#)
         .await;
@@ -255,7 +255,7 @@ async fn a_refusal_names_the_owner_of_any_key_of_a_multi_key_lock() {
 
 #[tokio::test]
 async fn reads_omit_the_keys_outside_the_prefix() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let (acme, ci) = (
         server.acme_key(None).await,
         server.acme_key(Some("ci")).await,
@@ -281,7 +281,7 @@ async fn reads_omit_the_keys_outside_the_prefix() {
 
 #[tokio::test]
 async fn a_busy_semaphore_is_described_by_its_permits() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let body = r#"{"key":"s","limit":3,"permits":2,"wait":0}"#;
     server.post("/lock/acquire", body).await;
     let message = server.post("/lock/acquire", body).await.message();

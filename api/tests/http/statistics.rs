@@ -172,7 +172,7 @@ fn happens(fake: &Fake, at_ms: u64, key: &str, change: LockChange) {
 
 #[tokio::test]
 async fn a_scoped_key_reads_the_history_of_its_prefix_only() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let scoped = server.acme_key(Some("jobs/")).await;
     let get = async |query: &str| {
         let path = format!("/v1/history?{query}");

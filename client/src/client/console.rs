@@ -12,7 +12,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails if the credentials are rejected. A node of 0.2.0 responds with the status 404 or 405.
+    /// Fails if the credentials are rejected.
     pub async fn console_login_url(&self) -> Result<String, Error> {
         let reply = self
             .send(Call::new(Method::POST, "/console/ticket"))

@@ -28,8 +28,7 @@ impl KnownCluster {
         };
         let mut known = self.0.lock();
         let adopts = match &*known {
-            // A cluster that was raised from version 1 has no first token, and a successor that
-            // release 0.2.0 restored names no ancestors.
+            // A node that has not applied the bootstrap yet may report no first token.
             None => seen.first_token > 0,
             Some((known, _)) if known.id == seen.id => seen.first_token > known.first_token,
             Some((known, _)) => has_ancestor(response, known.id),
@@ -54,7 +53,7 @@ impl KnownCluster {
     }
 }
 
-/// Returns the cluster that sent a response. Proxies and earlier releases name none.
+/// Returns the cluster that sent a response. Proxies name none.
 pub(super) fn cluster_of(response: &HeaderMap) -> Option<ClusterIdentity> {
     response.get(CLUSTER_HEADER)?.to_str().ok()?.parse().ok()
 }

@@ -4,7 +4,6 @@ use super::attach::attach;
 use super::classify::{Case, classify};
 use super::idempotency::{authorize, look_up};
 use super::request::{Progress, Request};
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::{Acquire, Description, LockMode};
 use crate::ids::OpId;
 use crate::limits::{CLAIMS_PER_SESSION_MAX, HOLDING_BYTES, RETRY_ATTEMPTS_MAX, WINDOW_MS_MAX};
@@ -15,7 +14,6 @@ use crate::outcome::{Granted, Limit, Missing, Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup, RequestSlot};
-use crate::state::locks::grant::Origin;
 use crate::state::{State, Subject};
 use crate::transition::Transition;
 
@@ -27,7 +25,7 @@ pub(super) fn run(
     acquire: &mut Acquire,
     progress: Progress,
 ) -> Result<Outcome, Refusal> {
-    acquire.claim.clamp(t.state.cluster_version());
+    acquire.claim.clamp();
     acquire.window_ms = acquire.window_ms.min(WINDOW_MS_MAX);
     acquire.retry_attempts = acquire.retry_attempts.min(RETRY_ATTEMPTS_MAX);
 
@@ -187,10 +185,7 @@ fn confirm(
     t.charge_first(request.bill);
     t.state.locks.keep_on_disconnect(resource, &granted.holder);
     if downgrades {
-        let origin = Origin::new(acquire.caller, t.now_ms());
-        let keeps_delay = t.state.cluster_version() >= CLUSTER_VERSION_3;
-        crate::mutant!(DowngradeDropsDelay: let keeps_delay = false);
-        t.state.locks.downgrade(resource, origin, keeps_delay);
+        t.state.locks.downgrade(resource);
         let subject = Subject::holder(&granted.holder, LockMode::Shared, None);
         let change = LockChange::Downgraded(granted.fencing_token);
         t.state.note(resource, subject, change);

@@ -2,7 +2,6 @@
 
 use super::idempotency::{HolderRequest, run_once};
 use crate::claim::ClaimOptions;
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::{Extend, LeaseChange, LockMode};
 use crate::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
 use crate::lock_event::LockChange;
@@ -52,8 +51,7 @@ fn extend_lease(
     if options.session.is_some() {
         return Err(Refusal::SessionLock);
     }
-    let can_be_long =
-        options.mode == LockMode::Exclusive && t.state.cluster_version() >= CLUSTER_VERSION_3;
+    let can_be_long = options.mode == LockMode::Exclusive;
     let left_ms = new_left_ms(
         remaining_ms(before_ms, now_ms),
         change,
@@ -122,7 +120,6 @@ pub(super) fn new_left_ms(
     }
     match change {
         _ if may_hold => Ok(new_ms),
-        // The refusal that such an API key has always got.
         LeaseChange::Add(_) => Err(past_limit),
         LeaseChange::Set(_) => Err(Refusal::Forbidden(Missing::Hold)),
     }

@@ -1,6 +1,5 @@
 //! Administrative operations on other clients' locks and waits.
 
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::{EvictWaiter, ForceRelease, SetLimit};
 use crate::description::{ClaimId, Description};
 use crate::ids::KeyId;
@@ -82,7 +81,7 @@ fn permission_for(t: &Transition<'_>, force: &ForceRelease) -> Permission {
             .is_ok()
     };
     let only_holds = |key| !has(key, Permission::Force) && has(key, Permission::Hold);
-    if state.cluster_version() >= CLUSTER_VERSION_3 && force.caller.is_some_and(only_holds) {
+    if force.caller.is_some_and(only_holds) {
         Permission::Hold
     } else {
         Permission::Force

@@ -1,6 +1,5 @@
 //! At-most-once execution of retried requests.
 
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::command::Idempotency;
 use crate::ids::KeyId;
 use crate::key_set::LockKeys;
@@ -36,7 +35,7 @@ pub(crate) fn is_capped(
     operation: OperationKind,
     claim: Option<(&Resource, &Holder)>,
 ) -> bool {
-    if !caller.has_quota || state.cluster_version() < CLUSTER_VERSION_3 {
+    if !caller.has_quota {
         return false;
     }
     let count = state.requests.count_of(&caller.identity) as u128;

@@ -9,15 +9,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::next;
 use super::options::Options;
 use crate::claim::{Claim, ClaimOptions, Lifetime};
-use crate::cluster_version::{
-    CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3, ClusterVersion,
-};
+use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::command::{
     Acquire, Action, Conditional, Extend, Initialize, LeaseChange, Release, Resume,
 };
 use crate::key_set::{KeySet, LockKeys};
-use crate::key_terms::Permission;
-use crate::limits::LEASE_MS_MAX;
 use crate::names::Key;
 use crate::session::{SessionCommand, SessionStep};
 
@@ -34,7 +30,6 @@ enum Tag {
     Reattach,
     DetachNode,
     Expire,
-    Bootstrap,
     RecordMember,
     AddApiKey,
     CreateLicence,
@@ -43,7 +38,6 @@ enum Tag {
     DeleteApiKey,
     DeleteApiKeyById,
     Resume,
-    AddMember,
     ChangeMember,
     RemoveMember,
     RaiseClusterVersion,
@@ -56,7 +50,6 @@ enum Tag {
     ForceRelease,
     EvictWaiter,
     Session,
-    ReserveNode,
     ExtendSeveral,
     ReleaseAs,
     SetLimit,
@@ -67,7 +60,6 @@ enum Tag {
     AdmitName,
     JoinMember,
     NameMember,
-    InitializeAt,
     RewindDate,
     LogOut,
     ExtendWithList,
@@ -88,69 +80,47 @@ enum StepTag {
 impl Action {
     /// Returns the lowest cluster version whose log may contain this action.
     pub fn cluster_version(&self) -> ClusterVersion {
-        let list_version = match self {
-            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
-                acquire.claim.options().list_version()
-            }
-            Self::Extend(extend) => extend.list_version(),
-            Self::Release(release) => release.list_version(),
-            _ => None,
-        };
-        if let Some(needed) = list_version {
-            return needed;
-        }
-        if self.needs_long_locks() {
-            return CLUSTER_VERSION_3;
-        }
-        let needs_version_2 = match self {
-            Self::Initialize(initial) => return initial.cluster_version.max(CLUSTER_VERSION_2),
-            Self::RewindDate(_)
-            | Self::LogOut(..)
-            | Self::IssueApiKey { .. }
-            | Self::CreateTrustRule(_)
-            | Self::Conditional(_) => {
-                return CLUSTER_VERSION_3;
-            }
-            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
-                !acquire.claim.is_plain()
-            }
-            Self::Extend(extend) => extend.keys.set().is_some(),
-            Self::Release(release) => release.keys.set().is_some() || release.after_ms > 0,
-            Self::CreateApiKey { terms, .. } => terms.is_some(),
-            Self::UpdateLicence(_)
+        match self {
+            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => acquire
+                .claim
+                .options()
+                .list_version()
+                .unwrap_or(CLUSTER_VERSION_5),
+            Self::Extend(extend) => extend.list_version().unwrap_or(CLUSTER_VERSION_5),
+            Self::Release(release) => release.list_version().unwrap_or(CLUSTER_VERSION_5),
+            Self::Initialize(initial) => initial.cluster_version.max(CLUSTER_VERSION_5),
+            Self::Abandon(_)
+            | Self::Reattach(_)
+            | Self::DetachNode { .. }
+            | Self::Expire
+            | Self::RecordMember(_)
+            | Self::AddApiKey { .. }
+            | Self::CreateLicence(_)
+            | Self::RevokeLicence(_)
+            | Self::CreateApiKey { .. }
+            | Self::DeleteApiKey { .. }
+            | Self::DeleteApiKeyById { .. }
+            | Self::ChangeMember(_)
+            | Self::RemoveMember(_)
+            | Self::RaiseClusterVersion(_)
+            | Self::UpdateLicence(_)
             | Self::BeginAudit(_)
             | Self::EndAudit { .. }
             | Self::ForceRelease(_)
             | Self::EvictWaiter(_)
-            | Self::ReserveNode { .. }
             | Self::Session(_)
+            | Self::SetLimit(_)
             | Self::KeepSessions(_)
             | Self::CloseSession(_)
             | Self::EndHoldOff
             | Self::AdmitName { .. }
             | Self::JoinMember(_)
             | Self::NameMember { .. }
-            | Self::SetLimit(_) => true,
-            _ => false,
-        };
-        if needs_version_2 {
-            CLUSTER_VERSION_2
-        } else {
-            CLUSTER_VERSION_1
-        }
-    }
-
-    /// Returns `true` if an older layout can hold the action, but older rules would misread a value.
-    fn needs_long_locks(&self) -> bool {
-        match self {
-            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => {
-                acquire.claim.is_lasting() || acquire.claim.max_hold_ms > Some(LEASE_MS_MAX)
-            }
-            Self::Release(release) => release.after_ms > LEASE_MS_MAX,
-            Self::CreateApiKey {
-                terms: Some(terms), ..
-            } => terms.permissions.allow(Permission::Hold),
-            _ => false,
+            | Self::RewindDate(_)
+            | Self::LogOut(..)
+            | Self::IssueApiKey { .. }
+            | Self::Conditional(_)
+            | Self::CreateTrustRule(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -210,7 +180,6 @@ impl Serialize for Action {
             Self::RecordMember(value) => (Tag::RecordMember, value).serialize(s),
             Self::CreateLicence(value) => (Tag::CreateLicence, value).serialize(s),
             Self::RevokeLicence(value) => (Tag::RevokeLicence, value).serialize(s),
-            Self::AddMember(value) => (Tag::AddMember, value).serialize(s),
             Self::ChangeMember(value) => (Tag::ChangeMember, value).serialize(s),
             Self::RemoveMember(value) => (Tag::RemoveMember, value).serialize(s),
             Self::RaiseClusterVersion(value) => (Tag::RaiseClusterVersion, value).serialize(s),
@@ -226,24 +195,15 @@ impl Serialize for Action {
             Self::DetachNode { node, incarnation } => {
                 (Tag::DetachNode, node, incarnation).serialize(s)
             }
-            Self::Bootstrap {
-                global_prefix,
-                initial_members,
-            } => (Tag::Bootstrap, global_prefix, initial_members).serialize(s),
             Self::AddApiKey { hash, identity } => (Tag::AddApiKey, hash, identity).serialize(s),
             Self::DeleteApiKey { licence, hash } => (Tag::DeleteApiKey, licence, hash).serialize(s),
             Self::DeleteApiKeyById { licence, key } => {
                 (Tag::DeleteApiKeyById, licence, key).serialize(s)
             }
             Self::EndAudit { event, outcome } => (Tag::EndAudit, event, outcome).serialize(s),
-            Self::ReserveNode { token } => (Tag::ReserveNode, token).serialize(s),
             Self::Initialize(i) => {
                 let fields = (&i.global_prefix, &i.members, i.first_token, i.hold_off_ms);
-                if i.cluster_version < CLUSTER_VERSION_3 {
-                    (Tag::Initialize, fields).serialize(s)
-                } else {
-                    (Tag::InitializeAt, i.cluster_version, fields).serialize(s)
-                }
+                (Tag::Initialize, i.cluster_version, fields).serialize(s)
             }
             Self::AdmitName { name, role } => (Tag::AdmitName, name, role).serialize(s),
             Self::JoinMember(value) => (Tag::JoinMember, value).serialize(s),
@@ -355,7 +315,6 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::RecordMember => Action::RecordMember(next(f)?),
             Tag::CreateLicence => Action::CreateLicence(next(f)?),
             Tag::RevokeLicence => Action::RevokeLicence(next(f)?),
-            Tag::AddMember => Action::AddMember(next(f)?),
             Tag::ChangeMember => Action::ChangeMember(next(f)?),
             Tag::RemoveMember => Action::RemoveMember(next(f)?),
             Tag::RaiseClusterVersion => Action::RaiseClusterVersion(next(f)?),
@@ -371,10 +330,6 @@ impl<'de> Visitor<'de> for ActionVisitor {
             Tag::DetachNode => Action::DetachNode {
                 node: next(f)?,
                 incarnation: next(f)?,
-            },
-            Tag::Bootstrap => Action::Bootstrap {
-                global_prefix: next(f)?,
-                initial_members: next(f)?,
             },
             Tag::AddApiKey => Action::AddApiKey {
                 hash: next(f)?,
@@ -392,12 +347,8 @@ impl<'de> Visitor<'de> for ActionVisitor {
                 event: next(f)?,
                 outcome: next(f)?,
             },
-            Tag::ReserveNode => Action::ReserveNode { token: next(f)? },
-            Tag::Initialize | Tag::InitializeAt => Action::Initialize(Initialize {
-                cluster_version: match tag {
-                    Tag::Initialize => CLUSTER_VERSION_2,
-                    _ => read_initial_version(f)?,
-                },
+            Tag::Initialize => Action::Initialize(Initialize {
+                cluster_version: next(f)?,
                 global_prefix: next(f)?,
                 members: next(f)?,
                 first_token: next(f)?,
@@ -430,16 +381,6 @@ fn read_session<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<SessionCommand, A::
             StepTag::Close => SessionStep::Close,
         },
     })
-}
-
-/// Decodes the cluster version of [`Tag::InitializeAt`]. That layout is never written with a version
-/// below 3, and such a version would change when the action is encoded again.
-fn read_initial_version<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<ClusterVersion, A::Error> {
-    let version = next(f)?;
-    if version < CLUSTER_VERSION_3 {
-        return Err(Error::custom("this layout needs cluster version 3"));
-    }
-    Ok(version)
 }
 
 /// Decodes the next field if `is_stored`, for fields that an older format version lacks.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::Options;
 use crate::claim::ClaimOptions;
-use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
+use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::state::locks::grant::{Grant, Origin};
 use crate::state::locks::grants::Grants;
 use crate::state::locks::holders::{Holders, Holding};
@@ -57,17 +57,15 @@ impl StoredHolders<Grant, ClaimOptions> {
 }
 
 impl Lock {
-    /// Returns the cluster version that the lock needs; `None` if the layouts of version 2 hold it.
-    pub(super) fn newer_version(&self) -> Option<ClusterVersion> {
+    /// Returns the lowest cluster version that can store this lock.
+    pub(super) fn cluster_version(&self) -> ClusterVersion {
         let holders = self.grants.holders().into_iter().flat_map(Holders::iter);
         let granted = holders.map(|held| &held.options);
         let waiting = self.queue.iter().map(Waiter::options);
-        let delay = self.grants.holders().and_then(|holders| holders.delay);
         granted
             .chain(waiting)
             .filter_map(Options::list_version)
-            .chain(delay.map(|_| CLUSTER_VERSION_3))
-            .max()
+            .fold(CLUSTER_VERSION_5, u8::max)
     }
 
     /// Returns `true` if the layout of cluster version 1 can hold this lock.
@@ -141,14 +139,14 @@ impl Lock {
 mod tests {
     use super::*;
     use crate::claim::LockMode;
-    use crate::ids::{KeyId, LicenceId, OpId, SessionId};
+    use crate::ids::{ClientId, KeyId, LicenceId, OpId, SessionId};
     use crate::key_set::KeySet;
     use crate::limits::{
         ATTACHMENTS_PER_WAITER_MAX, HOLDER_BYTES_MAX, HOLDERS_PER_RESOURCE_MAX,
         IDEMPOTENCY_KEYS_PER_WAITER_MAX, KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX,
         WAITERS_PER_RESOURCE_MAX,
     };
-    use crate::names::{Holder, IdempotencyKey, Key};
+    use crate::names::{Holder, Key};
     use crate::request::RequestId;
     use crate::state::locks::grant::SoleRequest;
     use crate::state::locks::waiter::WaitingRequest;
@@ -171,7 +169,7 @@ mod tests {
             incarnation: many,
             sequence: many,
         };
-        let name = RequestId::Key(IdempotencyKey::new(&text).unwrap());
+        let name = RequestId::Client(ClientId([0xff; 16]), many.into());
         let names = vec![name.clone(); IDEMPOTENCY_KEYS_PER_WAITER_MAX];
         let request = WaitingRequest {
             operation,

@@ -22,7 +22,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::claim::LockMode;
-use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
+use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::ids::SessionId;
 use crate::job_outcome::JobOutcome;
 use crate::key_set::KeySet;
@@ -61,7 +61,7 @@ impl TaggedOption {
             | Self::Keys(_)
             | Self::ReleaseAfterMs(_) => None,
             Self::Pool(_) | Self::Hold | Self::SetsLease | Self::Outcome(_) | Self::Value(_) => {
-                Some(CLUSTER_VERSION_3)
+                Some(CLUSTER_VERSION_5)
             }
         }
     }

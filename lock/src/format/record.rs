@@ -8,9 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
 use crate::audit::AuditEvent;
-use crate::cluster_version::{
-    CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3, ClusterVersion,
-};
+use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 pub use crate::description::{ClaimId, Description};
 use crate::ids::{AuditId, KeyHash, KeyId, LicenceId, NodeId, SessionId};
 use crate::key_terms::KeyTerms;
@@ -19,8 +17,7 @@ pub use crate::lineage::Lineage;
 use crate::logout::{LoginGroup, Logouts};
 use crate::member::Member;
 use crate::names::Resource;
-use crate::request::DedupId;
-pub use crate::request::{ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind};
+pub use crate::request::{ClientKey, IdempotencyId, KeyDigest, OperationKind};
 pub use crate::session::Session;
 use crate::state::accounts::revocations::Revocations;
 use crate::state::cluster::Settings;
@@ -62,14 +59,10 @@ pub enum RecordKey {
     Description(ClaimId),
     /// A forced release, retained so that it can be reported to the former holder.
     ForcedRelease(ClaimId),
-    /// A node id reserved by a join token.
-    ReservedNode(NodeId),
     /// A session.
     Session(SessionId),
     /// A semaphore limit that overrides the limits in requests.
     PinnedLimit(Resource),
-    /// The stored result of a request with an `Idempotency-Key`, keyed by that key's digest.
-    IdempotencyDigest(DigestId),
     /// The single [`Roster`] record. It is absent while it is empty.
     Roster,
     /// The single [`Lineage`] record. It is absent if it is empty.
@@ -84,18 +77,24 @@ impl RecordKey {
     /// Returns the lowest cluster version that can store this key.
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::IdempotencyDigest(_) | Self::Roster => CLUSTER_VERSION_2,
-            Self::Lineage | Self::Logouts(_) | Self::TrustRule(_) => CLUSTER_VERSION_3,
-            _ => CLUSTER_VERSION_1,
-        }
-    }
-}
-
-impl From<DedupId> for RecordKey {
-    fn from(id: DedupId) -> Self {
-        match id {
-            DedupId::Text(id) => Self::Idempotency(id),
-            DedupId::Digest(id) => Self::IdempotencyDigest(id),
+            Self::Meta
+            | Self::Lock(_)
+            | Self::Node(_)
+            | Self::Idempotency(_)
+            | Self::ApiKey(_)
+            | Self::Member(_)
+            | Self::Licence(_)
+            | Self::Client(_)
+            | Self::KeyTerms(_)
+            | Self::Audit(_)
+            | Self::Description(_)
+            | Self::ForcedRelease(_)
+            | Self::Session(_)
+            | Self::PinnedLimit(_)
+            | Self::Roster
+            | Self::Lineage
+            | Self::Logouts(_)
+            | Self::TrustRule(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -116,7 +115,6 @@ pub enum Record {
     Audit(AuditEvent),
     Description(Description),
     ForcedRelease(ForcedRelease),
-    ReservedNode(u64),
     Session(Session),
     PinnedLimit(PinnedLimit),
     Roster(Roster),
@@ -126,23 +124,27 @@ pub enum Record {
 }
 
 impl Record {
-    /// Returns the cluster version whose format is used to store this record. That version
-    /// introduced the type of the record, or a feature of the lock.
+    /// Returns the lowest cluster version that can store this record.
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::Lock(lock) if !lock.is_plain() || lock.lists_digest() => {
-                lock.newer_version().unwrap_or(CLUSTER_VERSION_2)
-            }
-            Self::KeyTerms(_)
+            Self::Lock(lock) => lock.cluster_version(),
+            Self::Meta(_)
+            | Self::Node(_)
+            | Self::Idempotency(_)
+            | Self::ApiKey(_)
+            | Self::Member(_)
+            | Self::Licence(_)
+            | Self::Client(_)
+            | Self::KeyTerms(_)
             | Self::Audit(_)
             | Self::Description(_)
             | Self::ForcedRelease(_)
-            | Self::ReservedNode(_)
             | Self::Session(_)
             | Self::PinnedLimit(_)
-            | Self::Roster(_) => CLUSTER_VERSION_2,
-            Self::Lineage(_) | Self::Logouts(_) | Self::TrustRule(_) => CLUSTER_VERSION_3,
-            _ => CLUSTER_VERSION_1,
+            | Self::Roster(_)
+            | Self::Lineage(_)
+            | Self::Logouts(_)
+            | Self::TrustRule(_) => CLUSTER_VERSION_5,
         }
     }
 }
@@ -162,7 +164,6 @@ enum Tag {
     Audit,
     Description,
     ForcedRelease,
-    ReservedNode,
     FullLock,
     Session,
     PinnedLimit,
@@ -188,7 +189,6 @@ impl Serialize for Record {
             Self::Audit(value) => (Tag::Audit, value).serialize(s),
             Self::Description(value) => (Tag::Description, value).serialize(s),
             Self::ForcedRelease(value) => (Tag::ForcedRelease, value).serialize(s),
-            Self::ReservedNode(value) => (Tag::ReservedNode, value).serialize(s),
             Self::Session(value) => (Tag::Session, value).serialize(s),
             Self::PinnedLimit(value) => (Tag::PinnedLimit, value).serialize(s),
             Self::Roster(value) => (Tag::Roster, value).serialize(s),
@@ -230,7 +230,6 @@ impl<'de> Visitor<'de> for RecordVisitor {
             Tag::Audit => Record::Audit(next(f)?),
             Tag::Description => Record::Description(next(f)?),
             Tag::ForcedRelease => Record::ForcedRelease(next(f)?),
-            Tag::ReservedNode => Record::ReservedNode(next(f)?),
             Tag::Session => Record::Session(next(f)?),
             Tag::PinnedLimit => Record::PinnedLimit(next(f)?),
             Tag::Roster => Record::Roster(next(f)?),

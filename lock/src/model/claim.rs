@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_version::{CLUSTER_VERSION_3, ClusterVersion};
 use crate::description::Description;
 use crate::ids::SessionId;
 use crate::key_set::{KeySet, LockKeys};
@@ -171,7 +170,7 @@ impl Claim {
         self.is_hold || self.lifetime.lease_ms() > LEASE_MS_MAX
     }
 
-    pub(crate) fn clamp(&mut self, cluster_version: ClusterVersion) {
+    pub(crate) fn clamp(&mut self) {
         self.is_pool = self.pool().is_some();
         if self.keys.set().is_some() {
             self.mode = LockMode::Exclusive;
@@ -181,15 +180,14 @@ impl Claim {
         }
         let is_exclusive = self.mode == LockMode::Exclusive;
         self.is_hold &= is_exclusive && self.lifetime.session().is_none();
-        let longest_ms = longest_lease_ms(cluster_version);
         let shortest_ms = match &mut self.lifetime {
-            Lifetime::Lease { ms: NO_EXPIRY } if is_exclusive && longest_ms > LEASE_MS_MAX => {
+            Lifetime::Lease { ms: NO_EXPIRY } if is_exclusive => {
                 self.max_hold_ms = None;
                 NO_EXPIRY
             }
             Lifetime::Lease { ms } => {
                 let max_ms = if is_exclusive {
-                    longest_ms
+                    LONG_LEASE_MS_MAX
                 } else {
                     LEASE_MS_MAX
                 };
@@ -199,7 +197,7 @@ impl Claim {
             Lifetime::Session(_) => 1,
         };
         if let Some(ms) = &mut self.max_hold_ms {
-            *ms = (*ms).clamp(shortest_ms, longest_ms);
+            *ms = (*ms).clamp(shortest_ms, LONG_LEASE_MS_MAX);
         }
         let has_delay = is_exclusive && self.granted_count() == 1;
         let delay_ms_max = if has_delay { LOCK_DELAY_MS_MAX } else { 0 };
@@ -217,15 +215,6 @@ impl Claim {
             is_hold: self.is_hold,
             value: None,
         }
-    }
-}
-
-/// Returns the longest finite lease that any lock can have at a cluster version, in ms.
-pub(crate) fn longest_lease_ms(cluster_version: ClusterVersion) -> u64 {
-    if cluster_version < CLUSTER_VERSION_3 {
-        LEASE_MS_MAX
-    } else {
-        LONG_LEASE_MS_MAX
     }
 }
 

@@ -7,28 +7,16 @@
 //! Until then, nodes can be rolled back. A new cluster starts at the highest version, with
 //! [`crate::command::Action::Initialize`].
 //!
-//! | version | since | adds |
-//! | --- | --- | --- |
-//! | 1 | 0.1.0 | retired: see [`CLUSTER_VERSION_1`] |
-//! | 2 | 0.2.0 | see [`crate::command::Action::cluster_version`] and [`crate::record::Record::cluster_version`] |
-//! | 3 | 0.3.0 | see [`CLUSTER_VERSION_3`] |
-//!
-//! Existing encodings never change. A new feature adds a layout to `format/`, with a higher
-//! version. A changed rule applies from its version on.
+//! The layouts and rules of a version never change once a release with it is published. A new
+//! feature then needs a higher version, and a changed rule applies from its version on.
 
 /// A cluster version: [`CLUSTER_VERSION_MIN`] to [`CLUSTER_VERSION_MAX`] in this release.
 pub type ClusterVersion = u8;
 
 /// The cluster version of an empty table, and the lowest that this release supports.
-pub const CLUSTER_VERSION_MIN: ClusterVersion = 2;
+pub const CLUSTER_VERSION_MIN: ClusterVersion = CLUSTER_VERSION_5;
 /// The highest cluster version that this release supports.
-pub const CLUSTER_VERSION_MAX: ClusterVersion = 3;
+pub const CLUSTER_VERSION_MAX: ClusterVersion = CLUSTER_VERSION_5;
 
-/// The cluster version of the oldest layouts. Its rules are deleted, but later versions still write
-/// its layouts, and tag them with this number.
-pub const CLUSTER_VERSION_1: ClusterVersion = 1;
-/// The cluster version that adds lock options, sessions, and fair shares for tenants.
-pub const CLUSTER_VERSION_2: ClusterVersion = 2;
-/// The cluster version that adds pools, long locks, the outcomes of jobs, grants with values, trust
-/// rules, a cluster's lineage, date corrections and console logouts, and keeps tenants further apart.
-pub const CLUSTER_VERSION_3: ClusterVersion = 3;
+/// The first cluster version, of release 0.4.0. Unpublished builds used the lower numbers.
+pub const CLUSTER_VERSION_5: ClusterVersion = 5;

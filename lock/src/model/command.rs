@@ -1,6 +1,5 @@
 //! The commands in log entries. They carry their own timestamps and random values.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -18,9 +17,7 @@ use crate::key_terms::KeyTerms;
 use crate::licence::Period;
 use crate::logout::{Login, LoginGroup};
 use crate::member::Role;
-pub use crate::member::{
-    AddMember, ChangeMember, InitialMember, Initialize, JoinMember, MemberReport,
-};
+pub use crate::member::{ChangeMember, InitialMember, Initialize, JoinMember, MemberReport};
 use crate::names::{AuditText, Holder, IdentityId, LicenceName, NodeName, Reason, Resource};
 pub use crate::request::{Idempotency, RequestName};
 pub use crate::session::{CloseSession, SessionCommand, SessionStep};
@@ -96,14 +93,6 @@ pub enum Action {
     },
     /// Removes expired leases, waiters and records, and advances the replicated cluster time.
     Expire,
-    /// Retired, and without effect: the first command of a cluster at cluster version 1. It is
-    /// decoded only to recognise and refuse the log of such a cluster.
-    Bootstrap {
-        /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
-        global_prefix: String,
-        /// The initial members, up to [`crate::limits::MEMBERS_MAX`].
-        initial_members: BTreeSet<NodeId>,
-    },
     /// Records a member's addresses and version. The first report also sets its data directory id.
     RecordMember(MemberReport),
     /// Adds an API key from the node configuration, creating a built-in licence for it if needed.
@@ -143,8 +132,6 @@ pub enum Action {
     /// Puts an acquire back at the tail of the queue. Used when the acquire's queue entry expired
     /// while the node that serves the request was unreachable.
     Resume(Resume),
-    /// Adds a joining node under a new, never used node id.
-    AddMember(AddMember),
     /// Sets a member's desired role. The leader then changes the Raft membership.
     ChangeMember(ChangeMember),
     /// Removes a member that is marked as leaving and no longer receives the Raft log. The member's
@@ -169,12 +156,6 @@ pub enum Action {
     EvictWaiter(EvictWaiter),
     /// Opens a session, keeps it alive, or closes it.
     Session(Box<SessionCommand>),
-    /// Reserves the next node id for a join token, so that the node's certificate can be issued in
-    /// advance.
-    ReserveNode {
-        /// The id of the join token.
-        token: u64,
-    },
     /// Changes the number of permits that a semaphore has.
     SetLimit(SetLimit),
     /// A batch of session keep-alives, each with its API key: at most
@@ -238,7 +219,6 @@ impl Action {
             Action::Reattach(_) => "reattach",
             Action::DetachNode { .. } => "detach-node",
             Action::Expire => "expire",
-            Action::Bootstrap { .. } => "bootstrap",
             Action::RecordMember(_) => "record-member",
             Action::AddApiKey { .. } => "add-api-key",
             Action::CreateLicence(_) => "create-licence",
@@ -246,7 +226,6 @@ impl Action {
             Action::CreateApiKey { .. } => "create-api-key",
             Action::DeleteApiKey { .. } | Action::DeleteApiKeyById { .. } => "delete-api-key",
             Action::Resume(_) => "resume",
-            Action::AddMember(_) => "add-member",
             Action::ChangeMember(_) => "change-member",
             Action::RemoveMember(_) => "remove-member",
             Action::RaiseClusterVersion(_) => "raise-level",
@@ -255,7 +234,6 @@ impl Action {
             Action::EndAudit { .. } => "end-audit",
             Action::ForceRelease(_) => "force-release",
             Action::EvictWaiter(_) => "evict-waiter",
-            Action::ReserveNode { .. } => "reserve-node",
             Action::Session(_) | Action::KeepSessions(_) => "session",
             Action::SetLimit(_) => "set-limit",
             Action::CloseSession(_) => "close-session",

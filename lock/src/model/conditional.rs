@@ -6,7 +6,7 @@ use crate::ids::KeyId;
 use crate::key_set::LockKeys;
 use crate::names::{LockValue, Owner};
 
-/// A compare-and-set on 1 to 64 locks. Needs cluster version 3, and the permission to acquire.
+/// A compare-and-set on 1 to 64 locks. Needs the permission to acquire.
 ///
 /// Each key is in one of three cases:
 ///

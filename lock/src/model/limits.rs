@@ -53,7 +53,7 @@ pub const CLIENT_WAITS_MAX: usize = 8_192;
 /// Maximum operations stored for deduplication, summed over all clients that use sequence numbers.
 pub const CLIENT_OPERATIONS_IN_ALL_MAX: usize = 4_194_304;
 /// Deduplication records (idempotency keys, clients and their operations) that a tenant may have
-/// whatever its quota, from cluster version 3.
+/// whatever its quota.
 pub const REQUEST_RECORDS_MIN: u64 = 8_192;
 /// Further deduplication records for each attempt in a tenant's quotas: enough for an acquire
 /// and a release, each by a new client.

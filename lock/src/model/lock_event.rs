@@ -17,8 +17,7 @@ pub struct LockEvent {
     pub change: LockChange,
     /// The cluster time of the change, in ms.
     pub at_ms: u64,
-    /// The time for which the lock was held, in ms. Set on events that end a grant, unless the grant
-    /// was made below cluster version 2.
+    /// The time for which the lock was held, in ms. Set on events that end a grant.
     pub held_ms: Option<u64>,
     /// The client's owner label, metadata and lock mode. `None` for an unlabelled exclusive lock.
     pub details: Option<Box<(Description, LockMode)>>,

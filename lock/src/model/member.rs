@@ -48,8 +48,6 @@ pub struct Member {
     /// The existing member that this node replaces. A single Raft membership change adds this node
     /// and removes that member.
     pub replaces: Option<NodeId>,
-    /// The id of the join token.
-    pub token: Option<u64>,
 }
 
 /// A member's report about itself, for [`crate::command::Action::RecordMember`].
@@ -61,21 +59,6 @@ pub struct MemberReport {
     pub disk: u128,
     /// The addresses and version that the node reported.
     pub info: NodeInfo,
-}
-
-/// A request to add a node to the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddMember {
-    /// The random id of the data directory.
-    pub disk: u128,
-    /// The addresses and version that the node reported.
-    pub info: NodeInfo,
-    /// The desired role.
-    pub role: Role,
-    /// The id of the join token.
-    pub token: u64,
-    /// The maximum number of nodes that may join with the token.
-    pub uses: u32,
 }
 
 /// A request to change a member's role.
@@ -93,7 +76,7 @@ pub struct ChangeMember {
 /// The initial state of a new cluster, for [`crate::command::Action::Initialize`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Initialize {
-    /// The cluster version to start at. A value below 2 counts as 2.
+    /// The cluster version to start at. It is raised to the lowest supported version.
     pub cluster_version: u8,
     /// The prefix of displayed resource names: `<GlobalPrefix>:<IdentityId>:<Key>`.
     pub global_prefix: String,

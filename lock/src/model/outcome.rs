@@ -48,8 +48,6 @@ pub enum Outcome {
     Audited(AuditId),
     /// The lock was force-released. Contains the former holder's owner label.
     ForceReleased(Option<Owner>),
-    /// This node id was reserved for the node that will use the join token.
-    NodeReserved(NodeId),
     /// The session is open.
     SessionOpen {
         /// The session's remaining time to live as of this log entry, in ms.
@@ -257,8 +255,6 @@ pub enum MemberRefusal {
     Unknown(NodeId),
     /// The change would leave the cluster without a voter.
     LastVoter,
-    /// The join token has no uses left.
-    TokenUsed,
     /// The node still has waiting client requests.
     HasWaits,
     /// A member's binary does not support the requested cluster version.

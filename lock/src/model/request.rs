@@ -62,9 +62,8 @@ impl KeyDigest {
 /// The deduplication key of a request. Each tenant has its own key space.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RequestId {
-    Key(IdempotencyKey),
-    Client(ClientId, Sequence),
     Digest(KeyDigest),
+    Client(ClientId, Sequence),
 }
 
 /// A client's sequence number, which is below 2^53. Stored in 7 bytes to keep [`RequestId`] small,
@@ -107,20 +106,9 @@ pub enum OperationKind {
     OpenSession,
 }
 
-/// An idempotency key, scoped by tenant and operation.
+/// The digest of an idempotency key, scoped by tenant and operation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IdempotencyId {
-    /// The tenant that owns the API key.
-    pub identity: IdentityId,
-    /// The operation that the key was sent with.
-    pub operation: OperationKind,
-    /// The `Idempotency-Key` that the client sent.
-    pub key: IdempotencyKey,
-}
-
-/// The digest of an idempotency key, scoped by tenant and operation. Since cluster version 2.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct DigestId {
     /// The digest of the idempotency key. Declared first because fields are compared in order, and
     /// this field usually differs.
     pub digest: KeyDigest,
@@ -130,46 +118,11 @@ pub struct DigestId {
     pub operation: OperationKind,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DedupId {
-    /// Identifies a record by the text of its idempotency key, as cluster version 1 did.
-    Text(IdempotencyId),
-    Digest(DigestId),
-}
-
-impl DedupId {
-    pub(crate) fn identity(&self) -> &IdentityId {
-        match self {
-            Self::Text(id) => &id.identity,
-            Self::Digest(id) => &id.identity,
-        }
-    }
-
-    pub(crate) fn operation(&self) -> OperationKind {
-        match self {
-            Self::Text(id) => id.operation,
-            Self::Digest(id) => id.operation,
-        }
-    }
-
-    /// Returns the deduplication key that a queue entry or a grant stores for this request.
-    pub(crate) fn request(&self) -> RequestId {
-        match self {
-            Self::Text(id) => RequestId::Key(id.key.clone()),
-            Self::Digest(id) => RequestId::Digest(id.digest),
-        }
-    }
-}
-
-impl ShardKey for DedupId {
+impl ShardKey for IdempotencyId {
     fn shard_hash(&self, key: HashKey) -> u64 {
-        let name = match self {
-            Self::Text(id) => id.key.as_str().as_bytes(),
-            // Hashed again: a client can search for digests that begin alike.
-            Self::Digest(id) => &id.digest.0,
-        };
-        // The operation kind is not hashed: it has only four values, so few ids collide.
-        key.hash([self.identity().as_str().as_bytes(), name])
+        // The digest is hashed again: a client can search for digests that begin alike. The
+        // operation kind is not hashed: it has only four values, so few ids collide.
+        key.hash([self.identity.as_str().as_bytes(), &self.digest.0])
     }
 }
 
@@ -204,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_digest_is_kept_in_place() {
-        assert_eq!(size_of::<DedupId>(), 32);
+        assert_eq!(size_of::<IdempotencyId>(), 32);
         // Each held lock has capacity for one. A numbered operation needs as much.
         assert_eq!(size_of::<RequestId>(), 24);
     }

@@ -92,9 +92,9 @@ pub struct GrantView {
     pub keys: Option<KeySet>,
     /// All members, if the request was for a pool.
     pub pool: Option<KeySet>,
-    /// The time since the grant, in ms; `None` if it was made below cluster version 2.
+    /// The time since the grant, in ms; `None` during a lock delay.
     pub held_ms: Option<u64>,
-    /// The API key that acquired the lock; `None` if it did so below cluster version 2.
+    /// The API key that acquired the lock; `None` during a lock delay.
     pub api_key: Option<KeyId>,
     /// True if the holder has released the lock with a delay. The lock becomes free after
     /// `expires_in_ms`.

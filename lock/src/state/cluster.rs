@@ -9,7 +9,7 @@ use crate::cluster_version::CLUSTER_VERSION_MIN;
 use crate::ensure::ensure;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
-use crate::member::{AddMember, ChangeMember, Member, MemberReport, Role};
+use crate::member::{ChangeMember, Member, MemberReport, Role};
 use crate::outcome::{Limit, MemberRefusal, Refusal};
 
 mod names;
@@ -37,13 +37,10 @@ impl Default for Settings {
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     members: Arc<BTreeMap<NodeId, Member>>,
-    /// Node ids reserved for nodes that have not joined yet, with the ids of their join tokens.
-    reserved: Arc<BTreeMap<NodeId, u64>>,
     settings: Settings,
     roster: Arc<Roster>,
     pub(crate) is_roster_changed: bool,
     pub(crate) changed: Changed<NodeId>,
-    pub(crate) changed_reserved: Changed<NodeId>,
     /// The number of membership changes since the table was created.
     changes: u64,
 }
@@ -51,28 +48,21 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn restore(
         members: Arc<BTreeMap<NodeId, Member>>,
-        reserved: Arc<BTreeMap<NodeId, u64>>,
         settings: Settings,
         roster: Arc<Roster>,
     ) -> Self {
         Self {
             members,
-            reserved,
             settings,
             roster,
             is_roster_changed: false,
             changed: Changed::default(),
-            changed_reserved: Changed::default(),
             changes: 0,
         }
     }
 
     pub(crate) fn members(&self) -> &Arc<BTreeMap<NodeId, Member>> {
         &self.members
-    }
-
-    pub(crate) fn reserved(&self) -> &Arc<BTreeMap<NodeId, u64>> {
-        &self.reserved
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -95,8 +85,7 @@ impl Cluster {
 
     /// Returns `true` if the node was removed from the cluster. Its id is never reused.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
-        let is_used = node < self.settings.next_node && !self.reserved.contains_key(&node);
-        is_used && !self.members.contains_key(&node)
+        node < self.settings.next_node && !self.members.contains_key(&node)
     }
 
     fn following_id(&self) -> NodeId {
@@ -130,7 +119,7 @@ impl Cluster {
             Some(known) if known.disk.is_some_and(|known| known != disk) => return Ok(()),
             Some(known) if known.disk.is_some() && known.info == info => return Ok(()),
             Some(known) => known.clone(),
-            None if self.is_removed(node) || self.reserved.contains_key(&node) => return Ok(()),
+            None if self.is_removed(node) => return Ok(()),
             None if self.members.len() >= MEMBERS_MAX => {
                 return Err(Refusal::LimitReached(Limit::Members));
             }
@@ -148,68 +137,6 @@ impl Cluster {
             self.settings.next_node = self.following_id();
         }
         Ok(())
-    }
-
-    /// Reserves the next node id for a join token. At the limit, discards the oldest reservation.
-    pub(crate) fn reserve(&mut self, token: u64) -> Result<NodeId, Refusal> {
-        if self.settings.global_prefix.is_none() {
-            // Initial members take their ids from the configuration.
-            return Err(Refusal::Member(MemberRefusal::Unknown(0)));
-        }
-        let mut known = self.reserved.iter();
-        if let Some((node, _)) = known.find(|(_, of)| **of == token) {
-            return Ok(*node);
-        }
-        let node = self.following_id();
-        self.settings.next_node = node.saturating_add(1);
-        let reserved = Arc::make_mut(&mut self.reserved);
-        reserved.insert(node, token);
-        self.changed_reserved.insert(node);
-        if reserved.len() > MEMBERS_MAX
-            && let Some((oldest, _)) = reserved.pop_first()
-        {
-            self.changed_reserved.insert(oldest);
-        }
-        Ok(node)
-    }
-
-    fn take_reserved(&mut self, token: u64) -> Option<NodeId> {
-        let mut reserved = self.reserved.iter();
-        let (node, _) = reserved.find(|(_, of)| **of == token)?;
-        let node = *node;
-        Arc::make_mut(&mut self.reserved).remove(&node);
-        self.changed_reserved.insert(node);
-        Some(node)
-    }
-
-    /// Adds a member and returns its node id. If a member already has the same data directory id,
-    /// returns that member's node id instead.
-    pub(crate) fn add(&mut self, add: AddMember) -> Result<NodeId, Refusal> {
-        let mut members = self.members.values();
-        if let Some(known) = members.find(|member| member.disk == Some(add.disk)) {
-            return Ok(known.node);
-        }
-        let members = || self.members.values();
-        let used = members().filter(|member| member.token == Some(add.token));
-        if used.count() >= add.uses as usize {
-            return Err(Refusal::Member(MemberRefusal::TokenUsed));
-        }
-        if self.members.len() >= MEMBERS_MAX {
-            return Err(Refusal::LimitReached(Limit::Members));
-        }
-        let replaces = self.predecessor(&add.info.peer);
-        let reserved = self.take_reserved(add.token);
-        let node = reserved.unwrap_or_else(|| self.following_id());
-        self.settings.next_node = self.settings.next_node.max(node.saturating_add(1));
-        self.insert(Member {
-            node,
-            disk: Some(add.disk),
-            info: add.info,
-            role: add.role,
-            replaces,
-            token: Some(add.token),
-        });
-        Ok(node)
     }
 
     /// Returns the newest member at a peer address. Two nodes cannot share an address, so the leader
@@ -294,15 +221,6 @@ impl Cluster {
         ensure!(
             next == 0 || highest.is_none_or(|(node, _)| *node < next),
             "the next node id is not above every member's id"
-        );
-        ensure!(
-            self.reserved.len() <= MEMBERS_MAX,
-            "too many node ids are reserved"
-        );
-        let mut reserved = self.reserved.keys();
-        ensure!(
-            reserved.all(|node| *node < next && !self.members.contains_key(node)),
-            "a reserved node id belongs to a member, or is not below the next node id"
         );
         self.roster.check(&self.members)
     }

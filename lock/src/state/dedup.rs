@@ -9,7 +9,7 @@ use crate::collections::HashKey;
 use crate::names::{Holder, IdentityId, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::{
-    ClientKey, DedupId, DigestId, Idempotency, IdempotencyId, OperationKind, RequestId, RequestName,
+    ClientKey, Idempotency, IdempotencyId, KeyDigest, OperationKind, RequestId, RequestName,
 };
 
 pub(crate) mod client_record;
@@ -52,9 +52,8 @@ impl Requests {
                 let id = IdempotencyId {
                     identity: identity.clone(),
                     operation,
-                    key,
+                    digest: KeyDigest::of(&key, prefix),
                 };
-                let id = self.keys.id_of(id, prefix);
                 self.keys
                     .look_up(id, request.fingerprint, is_capped, now_ms)
             }
@@ -79,9 +78,8 @@ impl Requests {
                 let id = IdempotencyId {
                     identity: identity.clone(),
                     operation,
-                    key: key.clone(),
+                    digest: KeyDigest::of(key, prefix),
                 };
-                let id = self.keys.id_of(id, prefix);
                 let found = self
                     .keys
                     .look_up(id, request.fingerprint, false, during_ms.start);
@@ -221,7 +219,7 @@ impl Requests {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (RequestId, &Resource, &Holder)> {
         let keys = self.keys.records().iter().filter_map(|(id, record)| {
             let (resource, holder) = record.request.open()?;
-            Some((id.request(), resource, holder))
+            Some((RequestId::Digest(id.digest), resource, holder))
         });
         let clients = self.clients.records().iter().flat_map(|(key, record)| {
             record.operations().iter().filter_map(|(sequence, kept)| {
@@ -250,7 +248,7 @@ impl Requests {
 
 /// The key of an acquire's deduplication record: an idempotency key, or a client sequence number.
 enum At {
-    Key(DedupId),
+    Key(IdempotencyId),
     Client(ClientKey, u64),
 }
 
@@ -259,16 +257,11 @@ impl At {
         let identity = resource.identity.clone();
         let operation = OperationKind::Acquire;
         match id {
-            RequestId::Key(key) => Self::Key(DedupId::Text(IdempotencyId {
-                identity,
-                operation,
-                key: key.clone(),
-            })),
-            RequestId::Digest(digest) => Self::Key(DedupId::Digest(DigestId {
+            RequestId::Digest(digest) => Self::Key(IdempotencyId {
                 digest: *digest,
                 identity,
                 operation,
-            })),
+            }),
             RequestId::Client(client, sequence) => {
                 let client = ClientKey {
                     identity,

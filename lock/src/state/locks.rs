@@ -157,18 +157,10 @@ impl Locks {
         }
     }
 
-    /// Converts an exclusive grant to a shared grant. If the grant does not record its API key and
-    /// grant time, takes them from `origin`.
-    pub(crate) fn downgrade(
-        &mut self,
-        resource: &Resource,
-        origin: Option<Origin>,
-        keeps_delay: bool,
-    ) {
+    /// Converts an exclusive grant to a shared grant.
+    pub(crate) fn downgrade(&mut self, resource: &Resource) {
         let next_ticket = self.next_ticket;
-        self.change(resource, |lock| {
-            lock.grants.downgrade(origin, next_ticket, keeps_delay);
-        });
+        self.change(resource, |lock| lock.grants.downgrade(next_ticket));
     }
 
     /// Releases a lock with a delay: transfers the grant to a placeholder holder, and shortens its

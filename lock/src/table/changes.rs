@@ -24,7 +24,6 @@ impl LockTable {
             descriptions: take(&mut state.descriptions.changed),
             forced_releases: take(&mut state.forced_releases.changed),
             members: take(&mut state.cluster.changed),
-            reserved_nodes: take(&mut state.cluster.changed_reserved),
             sessions: take(&mut state.sessions.changed),
             pinned_limits: take(&mut state.pinned_limits.changed),
             logouts: take(&mut state.logouts.changed),

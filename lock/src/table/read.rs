@@ -297,8 +297,8 @@ impl LockTable {
             .is_some()
     }
 
-    /// Returns the first fencing token since the bootstrap or the last restore; 0 if the cluster
-    /// was bootstrapped or restored at cluster version 1. A restore always raises it.
+    /// Returns the first fencing token since the bootstrap or the last restore; 0 before the
+    /// bootstrap. A restore always raises it.
     pub fn first_token(&self) -> u64 {
         self.state.cluster.roster().first_token
     }
@@ -310,7 +310,7 @@ impl LockTable {
 
     /// Returns the cluster version: see [`crate::cluster_version`].
     pub fn cluster_version(&self) -> u8 {
-        self.state.cluster_version()
+        self.state.cluster.settings().cluster_version
     }
 
     /// Returns `true` if the node was removed from the cluster. Its id is never reused.

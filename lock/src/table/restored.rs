@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::Frozen;
 use super::LockTable;
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 use crate::lineage::{Ancestor, Lineage};
@@ -67,8 +66,8 @@ impl Frozen {
         peers.filter(|peer| !peer.is_empty()).collect()
     }
 
-    /// Sets the lineage of the cluster that [`Frozen::into_restored`] creates, and raises a cluster
-    /// version below 3. For a drill, also deletes all API keys and withdraws all admitted names.
+    /// Sets the lineage of the cluster that [`Frozen::into_restored`] creates. For a drill, also
+    /// deletes all API keys and withdraws all admitted names.
     #[must_use]
     pub fn with_lineage(mut self, lineage: Lineage) -> Self {
         if lineage.is_drill {
@@ -84,7 +83,6 @@ impl Frozen {
             self = self.with_admitted_names([]);
         }
         self.lineage = lineage;
-        self.meta.cluster.cluster_version = self.cluster_version().max(CLUSTER_VERSION_3);
         self
     }
 
@@ -193,8 +191,7 @@ impl Frozen {
                 | Record::Roster(_)
                 | Record::Client(_)
                 | Record::Logouts(_)
-                | Record::ForcedRelease(_)
-                | Record::ReservedNode(_) => return None,
+                | Record::ForcedRelease(_) => return None,
                 Record::Description(description) => {
                     if let RecordKey::Description(id) = &key {
                         holds(id)?;

@@ -19,7 +19,7 @@ use crate::record::{
     ClaimId, ClientKey, ClientRecord, Description, ForcedRelease, IdempotencyRecord, Lock, Meta,
     NodeRecord, PinnedLimit, Record, RecordKey, Roster, Session,
 };
-use crate::request::DedupId;
+use crate::request::IdempotencyId;
 use crate::state::State;
 use crate::state::accounts::Accounts;
 use crate::state::audit_log::AuditLog;
@@ -72,7 +72,7 @@ pub enum RestoreError {
 pub struct Frozen {
     pub(super) meta: Meta,
     pub(super) locks: CowMap<Resource, SharedLock>,
-    idempotency: CowMap<DedupId, IdempotencyRecord>,
+    idempotency: CowMap<IdempotencyId, IdempotencyRecord>,
     node_records: Arc<BTreeMap<NodeId, Arc<NodeRecord>>>,
     pub(super) licences: CowMap<LicenceId, Licence>,
     pub(super) api_keys: CowMap<KeyHash, ApiKey>,
@@ -83,7 +83,6 @@ pub struct Frozen {
     audit: CowMap<AuditId, AuditEvent>,
     pub(super) descriptions: CowMap<ClaimId, Description>,
     forced_releases: Arc<BTreeMap<ClaimId, ForcedRelease>>,
-    reserved_nodes: Arc<BTreeMap<NodeId, u64>>,
     pub(super) sessions: CowMap<SessionId, Session>,
     pinned_limits: CowMap<Resource, PinnedLimit>,
     logouts: CowMap<LoginGroup, Logouts>,
@@ -106,7 +105,6 @@ impl Frozen {
         let members = Arc::unwrap_or_clone(self.members);
         let nodes = Arc::unwrap_or_clone(self.node_records);
         let forced = Arc::unwrap_or_clone(self.forced_releases);
-        let reserved = Arc::unwrap_or_clone(self.reserved_nodes);
         let rules = Arc::unwrap_or_clone(self.trust_rules);
         let node = |record| R::Node(Arc::unwrap_or_clone(record));
         let locks = self.locks.into_entries().map(|(resource, lock)| {
@@ -122,7 +120,7 @@ impl Frozen {
             .chain(wrap(members, K::Member, R::Member))
             .chain(wrap(nodes, K::Node, node))
             .chain(locks)
-            .chain(wrap(idempotency, K::from, R::Idempotency))
+            .chain(wrap(idempotency, K::Idempotency, R::Idempotency))
             .chain(wrap(self.clients.into_entries(), K::Client, R::Client))
             .chain(wrap(
                 self.key_terms.into_entries(),
@@ -132,7 +130,6 @@ impl Frozen {
             .chain(wrap(self.audit.into_entries(), K::Audit, R::Audit))
             .chain(wrap(descriptions, K::Description, R::Description))
             .chain(wrap(forced, K::ForcedRelease, R::ForcedRelease))
-            .chain(wrap(reserved, K::ReservedNode, R::ReservedNode))
             .chain(wrap(self.sessions.into_entries(), K::Session, R::Session))
             .chain(wrap(pinned, K::PinnedLimit, R::PinnedLimit))
             .chain(roster)
@@ -159,8 +156,9 @@ impl Frozen {
                 let record = self.node_records.get(node)?;
                 Some(Record::Node(record.as_ref().clone()))
             }
-            RecordKey::Idempotency(id) => self.kept(&DedupId::Text(id.clone())),
-            RecordKey::IdempotencyDigest(id) => self.kept(&DedupId::Digest(id.clone())),
+            RecordKey::Idempotency(id) => {
+                self.idempotency.get(id).cloned().map(Record::Idempotency)
+            }
             RecordKey::ApiKey(hash) => self.api_keys.get(hash).cloned().map(Record::ApiKey),
             RecordKey::Licence(id) => self.licences.get(id).cloned().map(Record::Licence),
             RecordKey::Member(node) => self.members.get(node).cloned().map(Record::Member),
@@ -182,15 +180,7 @@ impl Frozen {
                 let pinned = self.pinned_limits.get(resource).cloned();
                 pinned.map(Record::PinnedLimit)
             }
-            RecordKey::ReservedNode(node) => {
-                let token = self.reserved_nodes.get(node).copied();
-                token.map(Record::ReservedNode)
-            }
         }
-    }
-
-    fn kept(&self, id: &DedupId) -> Option<Record> {
-        self.idempotency.get(id).cloned().map(Record::Idempotency)
     }
 
     /// Returns the number of records.
@@ -207,7 +197,6 @@ impl Frozen {
             + self.audit.len()
             + self.descriptions.len()
             + self.forced_releases.len()
-            + self.reserved_nodes.len()
             + self.sessions.len()
             + self.pinned_limits.len()
             + self.logouts.len()
@@ -261,7 +250,6 @@ impl LockTable {
             descriptions: state.descriptions.records().clone(),
             forced_releases: Arc::clone(state.forced_releases.records()),
             members: Arc::clone(state.cluster.members()),
-            reserved_nodes: Arc::clone(state.cluster.reserved()),
             roster: Arc::clone(state.cluster.roster()),
             lineage: state.lineage.clone(),
             sessions: state.sessions.records().clone(),
@@ -299,16 +287,12 @@ impl LockTable {
         if !has_meta {
             return Err(RestoreError::NoMeta);
         }
-        let settings = &mut view.meta.cluster;
+        let settings = &view.meta.cluster;
         if settings.cluster_version > CLUSTER_VERSION_MAX {
             return Err(RestoreError::TooNew(settings.cluster_version));
         }
         if settings.cluster_version < CLUSTER_VERSION_MIN {
-            if settings.global_prefix.is_some() {
-                return Err(RestoreError::TooOld(settings.cluster_version));
-            }
-            // Release 0.2.0 stores version 1 until it applies `Initialize`.
-            settings.cluster_version = CLUSTER_VERSION_MIN;
+            return Err(RestoreError::TooOld(settings.cluster_version));
         }
         if let Some(counter) = view.counters().find(|counter| *counter > COUNTER_MAX) {
             return Err(RestoreError::Counter(counter));
@@ -359,11 +343,7 @@ impl Frozen {
             }
             (RecordKey::Idempotency(mut id), Record::Idempotency(record)) => {
                 id.identity = identities.shared(id.identity);
-                self.add_kept(DedupId::Text(id), record)
-            }
-            (RecordKey::IdempotencyDigest(mut id), Record::Idempotency(record)) => {
-                id.identity = identities.shared(id.identity);
-                self.add_kept(DedupId::Digest(id), record)
+                self.add_kept(id, record)
             }
             (RecordKey::Licence(id), Record::Licence(mut licence)) => {
                 licence.identity = identities.shared(licence.identity);
@@ -401,10 +381,6 @@ impl Frozen {
                 resource.identity = identities.shared(resource.identity);
                 self.pinned_limits.insert(resource, pinned).is_some()
             }
-            (RecordKey::ReservedNode(node), Record::ReservedNode(token)) => {
-                let reserved = Arc::make_mut(&mut self.reserved_nodes);
-                reserved.insert(node, token).is_some()
-            }
             (RecordKey::Member(node), Record::Member(member)) if member.node == node => {
                 let members = Arc::make_mut(&mut self.members);
                 members.insert(node, member).is_some()
@@ -437,9 +413,9 @@ impl Frozen {
     }
 
     /// Adds an idempotency record. Returns `true` if the id was already present.
-    fn add_kept(&mut self, id: DedupId, mut record: IdempotencyRecord) -> bool {
+    fn add_kept(&mut self, id: IdempotencyId, mut record: IdempotencyRecord) -> bool {
         crate::mutant!(IdempotencyForgottenBySnapshot: if !record.request.is_open() { return false });
-        record.request.share_identity(id.identity());
+        record.request.share_identity(&id.identity);
         self.idempotency.insert(id, record).is_some()
     }
 
@@ -468,7 +444,7 @@ impl Frozen {
             )
             .with_trust_rules(self.trust_rules),
             revocations: meta.revocations,
-            cluster: Cluster::restore(self.members, self.reserved_nodes, meta.cluster, self.roster),
+            cluster: Cluster::restore(self.members, meta.cluster, self.roster),
             hold_off: meta.hold_off,
             lineage: self.lineage,
             audit_log: AuditLog::restore(self.audit),

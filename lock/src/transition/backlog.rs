@@ -1,12 +1,10 @@
 //! Processes overdue expiries and grants in batches, within the work budget of an entry.
 //!
-//! Urgent work, which a waiting client depends on, comes first. Tenants take turns, so that the
-//! backlog of one tenant does not delay the others. From cluster version 3 the turns cover all
-//! expiries, and urgent work comes first only within a tenant: an expiry that no waiter depends on
-//! still has watchers.
+//! Tenants take turns, so that the backlog of one tenant does not delay the others. Urgent work,
+//! which a waiting client depends on, comes first only within a tenant: an expiry that no waiter
+//! depends on still has watchers.
 
 use super::Transition;
-use crate::cluster_version::CLUSTER_VERSION_3;
 use crate::ids::SessionId;
 use crate::limits::{HOLDERS_PER_COPY_UNIT, TURNS_PER_ROUND_MAX};
 use crate::names::{IdentityId, Key, Resource};
@@ -146,7 +144,6 @@ impl Transition<'_> {
         // Otherwise each command of a batch would grant that many from the backlog.
         self.free_readers = 0;
         let mut round = Round::default();
-        let mut sessions = Round::default();
         let mut copied = Vec::new();
         // One piece of work can use up the budget. If every entry started with a round, cancelled
         // requests could starve, and the other way round. So half of the entries start with each.
@@ -172,11 +169,7 @@ impl Transition<'_> {
             }
             // The remaining work changes no outcome.
             let now_ms = self.now_ms();
-            if self.state.cluster_version() < CLUSTER_VERSION_3
-                && let Some(work) = self.next_routine_before_version_3(&mut sessions)
-            {
-                self.perform(work, &mut copied);
-            } else if let Some(work) = self.state.requests.remove_expired(now_ms) {
+            if let Some(work) = self.state.requests.remove_expired(now_ms) {
                 let work = u32::try_from(work).unwrap_or(u32::MAX);
                 self.budget = self.budget.saturating_sub(work);
             } else if self.state.forced_releases.remove_expired(now_ms) || self.end_pinned_limit() {
@@ -209,9 +202,6 @@ impl Transition<'_> {
     #[inline]
     fn next_in_turn(&self, round: &mut Round) -> Option<Work> {
         let state = &*self.state;
-        if state.cluster_version() < CLUSTER_VERSION_3 {
-            return self.next_urgent(round).map(Work::Lock);
-        }
         if state.urgent(None).is_none() {
             let first = state.routine(None)?;
             // A round of one tenant has the same result, at a higher cost.
@@ -227,40 +217,6 @@ impl Transition<'_> {
                 urgent.or_else(|| state.routine(Some(id)))
             },
         )
-    }
-
-    /// Returns ended sessions first, then disconnected waiters, then leases.
-    fn next_routine_before_version_3(&self, sessions: &mut Round) -> Option<Work> {
-        if let Some(id) = self.next_over_session(sessions) {
-            return Some(Work::Session(id));
-        }
-        match self.state.locks.index.tickets.due(None, self.now_ms()) {
-            Some((id, (_, ticket), key)) => Some(Work::Lock(Due::Wait(resource(id, key), ticket))),
-            None => self.state.routine(None),
-        }
-    }
-
-    #[inline]
-    fn next_urgent(&self, round: &mut Round) -> Option<Due> {
-        let state = &*self.state;
-        state.urgent(None)?;
-        let identities = || state.urgent_identities();
-        round.next(self.log_index, identities, |id| state.urgent(Some(id)))
-    }
-
-    #[inline]
-    fn next_over_session(&self, round: &mut Round) -> Option<SessionId> {
-        let ends = &self.state.sessions.index.ends;
-        let now_ms = self.now_ms();
-        ends.due(None, now_ms)?;
-        let identities = || {
-            ends.due_groups(now_ms, TURNS_PER_ROUND_MAX)
-                .cloned()
-                .collect()
-        };
-        round.next(self.log_index, identities, |id| {
-            Some(*ends.due(Some(id), now_ms)?.2)
-        })
     }
 
     #[inline]

@@ -2,10 +2,10 @@
 
 use evermind_lock::audit::AuditEntry;
 use evermind_lock::command::{
-    Acquire, Action, AddMember, AuditId, ChangeMember, Claim, CloseSession, CreateLicence,
-    Description, EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId,
-    Lifetime, LockKeys, LockMode, MemberReport, Release, Resume, SessionCommand, SessionId,
-    SessionStep, SetLimit, UpdateLicence,
+    Acquire, Action, AuditId, ChangeMember, Claim, CloseSession, CreateLicence, Description,
+    EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId, Lifetime,
+    LockKeys, LockMode, MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep,
+    SetLimit, UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -70,7 +70,7 @@ fn node_info(line: &Line<'_>) -> Result<NodeInfo, String> {
     Ok(NodeInfo {
         http: line.word(3)?.to_owned(),
         peer: line.word(4)?.to_owned(),
-        cluster_version: u8::try_from(line.option("level", 2)?).unwrap(),
+        cluster_version: u8::try_from(line.option("level", 5)?).unwrap(),
         ..NodeInfo::default()
     })
 }
@@ -105,7 +105,7 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
         peer: format!("{word}:2"),
     };
     Ok(Initialize {
-        cluster_version: u8::try_from(line.option("level", 2)?).unwrap(),
+        cluster_version: u8::try_from(line.option("level", 5)?).unwrap(),
         global_prefix: line.word(1)?.to_owned(),
         members: (1..).zip(line.words[2..].iter().map(member)).collect(),
         first_token: line.option("first", 1)?,
@@ -197,23 +197,10 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         }
         "expire" => Action::Expire,
         "end-hold-off" => Action::EndHoldOff,
-        "bootstrap" => Action::Bootstrap {
-            global_prefix: line.word(1)?.to_owned(),
-            initial_members: (2..line.words.len())
-                .map(|at| line.number(at))
-                .collect::<Result<_, _>>()?,
-        },
         "member" => Action::RecordMember(MemberReport {
             node: line.number(1)?,
             disk: u128::from(line.number(2)?),
             info: node_info(line)?,
-        }),
-        "join" => Action::AddMember(AddMember {
-            disk: u128::from(line.number(1)?),
-            info: node_info(line)?,
-            role: Role::Voter,
-            token: line.option("token", 1)?,
-            uses: u32::try_from(line.option("uses", 1)?).unwrap(),
         }),
         "initialize" => Action::Initialize(initialize(line)?),
         "admit" => Action::AdmitName {
@@ -228,9 +215,6 @@ pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
         "name" => Action::NameMember {
             node: line.number(1)?,
             name: node_name(line.word(2)?)?,
-        },
-        "reserve" => Action::ReserveNode {
-            token: line.number(1)?,
         },
         "change" => Action::ChangeMember(ChangeMember {
             node: line.number(1)?,

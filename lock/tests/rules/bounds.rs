@@ -272,7 +272,6 @@ fn holders_descriptions_and_the_pages_that_show_them_are_bounded() {
 #[test]
 fn owners_of_values_count_for_each_key() {
     let mut log = Log::new();
-    assert_eq!(log.run("level 3"), Outcome::Done);
     // Debug builds check a small table after each entry.
     for number in 0..1_000 {
         log.wait(&format!("other{number}"), "u");

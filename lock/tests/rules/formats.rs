@@ -2,10 +2,9 @@
 //! backups have them, and bincode is positional: a moved field or variant would change their
 //! meaning.
 //!
-//! `tests/formats.txt` has a line for each kind, with its bytes and its value. Lines are only ever
-//! added. After a rename, change the value by hand, and never the bytes.
-//!
-//! A `Listed` line has a value twice: with a list of tagged options, and as the value is written.
+//! `tests/formats.txt` has a line for each kind, with its bytes and its value. The lines of a
+//! published cluster version never change: after a rename, change the value by hand, and never the
+//! bytes. `UPDATE_GOLDEN=1` replaces the other lines.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
@@ -21,9 +20,9 @@ use serde::de::DeserializeOwned;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats.txt");
 
-/// The highest cluster version of a release. No layout can be added at or below it: the nodes of
-/// that release would claim to support the layout, and fail to read it.
-const RELEASED: u8 = 3;
+/// The highest cluster version of a published release. No layout can be added at or below it: the
+/// nodes of that release would claim to support the layout, and fail to read it.
+const PUBLISHED: Option<u8> = None;
 
 /// The longest line for each kind: it has the most optional parts.
 #[derive(Default)]
@@ -39,7 +38,7 @@ fn line<T: Serialize + Debug>(value: &T) -> String {
     format!("{line} {text}")
 }
 
-pub(crate) fn read<T: DeserializeOwned>(hex: &str) -> Result<T, DecodeError> {
+fn read<T: DeserializeOwned>(hex: &str) -> Result<T, DecodeError> {
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let bytes: Vec<_> = (0..hex.len()).step_by(2).map(byte).collect();
     decode_from_slice(&bytes, standard()).map(|(value, _)| value)
@@ -49,12 +48,24 @@ fn reread<T: Serialize + DeserializeOwned + Debug>(hex: &str) -> String {
     read::<T>(hex).map_or_else(|error| error.to_string(), |value| line(&value))
 }
 
+/// Returns the line as this build reads and writes its bytes, or the error of reading them.
+fn current(line: &str) -> String {
+    let hex = line.split(' ').nth(1).unwrap();
+    match line.split(':').next().unwrap() {
+        "Action" => reread::<Action>(hex),
+        "Outcome" => reread::<Outcome>(hex),
+        "Refusal" => reread::<Refusal>(hex),
+        "RecordKey" => reread::<RecordKey>(hex),
+        _ => reread::<Record>(hex),
+    }
+}
+
 /// Returns the cluster version of an action or a record. Other values have none of their own.
 fn cluster_version(line: &str) -> Option<u8> {
     let hex = line.split(' ').nth(1).unwrap();
     match line.split(':').next().unwrap() {
-        "Action" => Some(read::<Action>(hex).unwrap().cluster_version()),
-        "Record" => Some(read::<Record>(hex).unwrap().cluster_version()),
+        "Action" => Some(read::<Action>(hex).ok()?.cluster_version()),
+        "Record" => Some(read::<Record>(hex).ok()?.cluster_version()),
         _ => None,
     }
 }
@@ -82,56 +93,55 @@ impl Samples {
     }
 
     /// Checks that every recorded line is read and written as before, and that every kind has one.
-    pub(crate) fn check(mut self, update: bool) {
-        let mut recorded = std::fs::read_to_string(FILE).unwrap();
-        for line in recorded.lines() {
-            let mut words = line.split(' ');
-            let kind = words.next().unwrap();
-            let hex = words.next().unwrap();
-            if let Some(kind) = kind.strip_prefix("Listed") {
-                let now = if kind.starts_with("Action") {
-                    reread::<Action>(hex)
-                } else {
-                    reread::<Record>(hex)
-                };
-                assert_eq!(now.split(' ').nth(1), words.next(), "{kind}: {now}");
-                continue;
-            }
-            let now = match kind.split(':').next().unwrap() {
-                "Action" => reread::<Action>(hex),
-                "Outcome" => reread::<Outcome>(hex),
-                "Refusal" => reread::<Refusal>(hex),
-                "RecordKey" => reread::<RecordKey>(hex),
-                _ => reread::<Record>(hex),
-            };
-            assert_eq!(
-                now.split_once(' ').map(|(_, rest)| rest),
-                line.split_once(' ').map(|(_, rest)| rest),
-                "a format has changed: see docs/internals/adr/0010-levels.md"
-            );
-            self.0.remove(&layout(line));
-        }
-        for (kind, line) in self.0 {
-            assert!(
-                cluster_version(&line).is_none_or(|cluster_version| cluster_version > RELEASED),
-                "{kind} is new, and needs a cluster version above {RELEASED}"
-            );
+    pub(crate) fn check(self, update: bool) {
+        let recorded = std::fs::read_to_string(FILE).unwrap();
+        let now = self.merge(&recorded, PUBLISHED).unwrap();
+        if now != recorded {
             assert!(
                 update,
-                "{kind} is new: UPDATE_GOLDEN=1 cargo test --test rules scripts"
+                "a format is new or has changed: UPDATE_GOLDEN=1 cargo test --test rules scripts"
             );
-            writeln!(recorded, "{line}").unwrap();
-            std::fs::write(FILE, &recorded).unwrap();
+            std::fs::write(FILE, now).unwrap();
         }
+    }
+
+    /// Returns the recorded lines that are still valid, and a line for each kind that has none.
+    /// Fails if that would change the layouts of a cluster version up to `published`.
+    fn merge(mut self, recorded: &str, published: Option<u8>) -> Result<String, String> {
+        let is_published = |version: u8| Some(version) <= published;
+        let mut merged = String::new();
+        for line in recorded.lines() {
+            if current(line) == line {
+                self.0.remove(&layout(line));
+                writeln!(merged, "{line}").unwrap();
+            } else if cluster_version(line).map_or(published.is_some(), is_published) {
+                return Err(format!(
+                    "a published format has changed, see docs/internals/adr/0010-levels.md: {line}"
+                ));
+            }
+        }
+        for (kind, line) in self.0 {
+            if cluster_version(&line).is_some_and(is_published) {
+                return Err(format!("{kind} is new, and needs a new cluster version"));
+            }
+            writeln!(merged, "{line}").unwrap();
+        }
+        Ok(merged)
     }
 }
 
-/// Found by the fuzz target `peer_frames`: version 0 became 2 when the action was encoded again.
 #[test]
-fn the_initialization_of_version_3_cannot_name_an_older_version() {
-    let at = |version: u8| read::<Action>(&format!("28{version:02x}00001003"));
-    assert_eq!(at(3).unwrap().cluster_version(), 3);
-    for version in 0..3 {
-        assert!(at(version).is_err(), "version {version}");
+fn only_the_formats_of_an_unpublished_version_can_change() {
+    let merge = |recorded: &str, published| {
+        let mut samples = Samples::default();
+        samples.add(&Action::RemoveMember(1));
+        samples.merge(recorded, published)
+    };
+    let valid = line(&Action::RemoveMember(1)) + "\n";
+    assert_eq!(merge(&valid, Some(5)).as_ref(), Ok(&valid));
+    let changed = valid.replace("(1)", "(2)");
+    for outdated in ["", &changed, "Action::RemoveMember ff RemoveMember(1)\n"] {
+        assert_eq!(merge(outdated, None).as_ref(), Ok(&valid));
+        assert!(merge(outdated, Some(5)).is_err(), "{outdated}");
     }
 }

@@ -1,13 +1,10 @@
 //! The list of long locks that a restore prints.
 
-use evermind_lock::outcome::Outcome;
-
 use crate::log::Log;
 
 #[test]
 fn each_key_of_a_hold_is_listed_with_its_owner() {
     let mut log = Log::new();
-    assert_eq!(log.run("level 3"), Outcome::Done);
     log.run("acquire a u keys=a,b as-hold owner=ann");
     let table = log.table.freeze();
     let owners = table

@@ -24,7 +24,7 @@ use evermind_lock::table::{
 use evermind_lock::view::{PageSize, WaiterView, WaitersPage};
 
 use crate::actions::{action, login, session};
-use crate::formats::{self, Samples, decoded};
+use crate::formats::{Samples, decoded};
 use crate::line::{Line, number, op};
 use crate::text::{decision_text, licence_text, outcome_text};
 
@@ -173,22 +173,6 @@ impl Script {
         Ok(Operation { id, answered_below })
     }
 
-    /// `load NAME LOG_INDEX SEQUENCE`: continues from a table in `tests/tables`, which rules that
-    /// are now deleted have built. Each line of the file is a key and its record, in hex.
-    fn load(&mut self, line: &Line<'_>) -> Result<String, String> {
-        let path = format!(
-            "{}/tests/tables/{}",
-            env!("CARGO_MANIFEST_DIR"),
-            line.word(1)?
-        );
-        let text = std::fs::read_to_string(path).map_err(|e| e.to_string())?;
-        let records = text.lines().map(|hex| formats::read(hex).unwrap());
-        self.table = LockTable::restore(records).map_err(|e| e.to_string())?;
-        self.log_index = line.number(2)?;
-        self.sequence = line.number(3)?;
-        Ok(format!("cluster version {}", self.table.cluster_version()))
-    }
-
     /// Runs a command that only reads.
     fn read(&mut self, line: &Line<'_>) -> Result<Option<String>, String> {
         let read = match line.word(0)? {
@@ -203,7 +187,6 @@ impl Script {
                 let after = line.option("after", 0)?;
                 waiters_text(&self.table.waiters(&line.resource(1)?, after, limit))
             }
-            "load" => self.load(line)?,
             "reservation" => format!("{:?}", self.table.reservation(&line.resource(1)?)),
             "sessions" => sessions_text(&self.table, line)?,
             "report" => format!("{:?}", self.table.session_report(session(line.number(1)?))),
@@ -288,23 +271,17 @@ impl Script {
     }
 }
 
-/// The locks and the idempotency records, with the cluster versions of key and record.
+/// The locks and the idempotency records.
 fn stored_text(table: &LockTable) -> String {
-    let lines = table.freeze().into_records().filter_map(|(key, record)| {
-        let name = match &key {
+    let lines = table.freeze().into_records().filter_map(|(key, _)| {
+        Some(match &key {
             RecordKey::Lock(resource) => format!("lock {}", resource.key),
-            RecordKey::Idempotency(id) => format!("{:?} {}", id.operation, id.key),
-            RecordKey::IdempotencyDigest(id) => {
+            RecordKey::Idempotency(id) => {
                 let digest = u128::from_be_bytes(id.digest.0);
                 format!("{:?} {digest:032x}", id.operation)
             }
             _ => return None,
-        };
-        Some(format!(
-            "{name} {}/{}",
-            key.cluster_version(),
-            record.cluster_version()
-        ))
+        })
     });
     let mut lines: Vec<_> = lines.collect();
     lines.sort();

@@ -25,7 +25,7 @@ fn is_granted_to(events: &[Event], holder: &str) -> bool {
 }
 
 impl Log {
-    /// Creates a table at cluster version 2 with the API keys 1 (`acme`), 2 (`beta`) and 3 (`gamma`).
+    /// Creates a table with the API keys 1 (`acme`), 2 (`beta`) and 3 (`gamma`).
     fn of_three() -> Self {
         let mut log = Self::new();
         for line in ["add-key 2 beta", "add-key 3 gamma"] {

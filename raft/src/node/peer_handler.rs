@@ -29,7 +29,7 @@ use super::consensus::Raft;
 use super::leader::transfer::transfer;
 use super::membership::history_store::HistoryStore;
 use super::membership::joining::by_name;
-use super::membership::seeds::{describe, describe_to_old, succession_of};
+use super::membership::seeds::{describe, succession_of};
 use super::reads::read_index::read_log_id;
 use super::shared::{Append, LeaderHint, StopReason};
 use super::state::NodeState;
@@ -327,14 +327,11 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             let replica = &self.state.replica;
             let own = &self.own;
-            let succession = || succession_of(replica, &self.state.leadership);
             match request {
-                EnrolRequest::Survey => {
-                    EnrolReply::Survey(describe_to_old(replica, &succession(), own, &from))
-                }
-                EnrolRequest::FullSurvey => {
-                    EnrolReply::FullSurvey(describe(replica, own), succession())
-                }
+                EnrolRequest::Survey => EnrolReply::Survey(
+                    describe(replica, own),
+                    succession_of(replica, &self.state.leadership),
+                ),
                 // The coordinator has not received this node's confirmation.
                 EnrolRequest::Commit(plan) if plan.cluster == own.cluster => EnrolReply::Accepted,
                 EnrolRequest::Propose { cluster, node }
@@ -351,9 +348,6 @@ impl PeerHandler for Handler {
                     let endpoint = &self.endpoint;
                     by_name::join(replica, writer, endpoint, &from, (cluster, name), &voters).await
                 }
-                EnrolRequest::RetiredBootstrap
-                | EnrolRequest::RetiredJoin
-                | EnrolRequest::RetiredJoinReplacing => EnrolReply::retired(),
             }
         })
     }

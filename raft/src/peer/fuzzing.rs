@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::member::NodeInfo;
-use evermind_storage::codec::{self, Unsupported, supported_version, version_byte};
+use evermind_storage::codec;
 use evermind_storage::data_dir::DiskHistory;
 use openraft::raft::{StreamAppendResult, TransferLeaderResponse, VoteRequest};
 use serde::Serialize;
@@ -84,13 +84,10 @@ pub fn word(body: &[u8]) -> bool {
         };
         let is_member = theirs.cluster.is_some()
             && theirs.node != theirs.to
-            && version_byte(theirs.info.cluster_version) >= theirs.cluster_version;
-        let is_development =
-            supported_version(theirs.cluster_version) == Err(Unsupported::Development);
+            && theirs.info.cluster_version >= theirs.cluster_version;
         assert_eq!(
             ours.check(&theirs).is_ok(),
-            !is_development
-                && theirs.info.cluster_version >= CLUSTER_VERSION_MIN
+            theirs.info.cluster_version >= CLUSTER_VERSION_MIN
                 && (is_member || theirs.purpose == Purpose::Enrol)
         );
         let contact = theirs.clone().into_contact();
@@ -289,7 +286,7 @@ pub fn samples() -> Vec<Vec<u8>> {
             http: "http://a:1".into(),
             ..NodeInfo::default()
         },
-        cluster_version: 1,
+        cluster_version: CLUSTER_VERSION_MIN,
         purpose: Purpose::Control,
         secret: true,
         nonce: [9; 32],

@@ -65,6 +65,9 @@ impl From<FrameError> for HandshakeError {
 impl From<ReadError> for HandshakeError {
     fn from(error: ReadError) -> Self {
         match error {
+            ReadError::Version(version) if version < greeting::PROTOCOL => {
+                Self::Refused(PeerRejection::UnpublishedBuild)
+            }
             ReadError::Version(_) => Self::Refused(PeerRejection::VersionMismatch),
             error => Self::Garbage(error.to_string()),
         }
@@ -272,13 +275,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Handshake<'_, R, W> {
     }
 
     async fn refuse<T>(&mut self, reason: PeerRejection) -> Result<T, HandshakeError> {
-        let sent = match reason {
-            PeerRejection::DevelopmentBuild | PeerRejection::RetiredRelease => {
-                PeerRejection::TooOld
-            }
-            reason => reason,
-        };
-        self.send(&HandshakeMessage::Refused(sent)).await?;
+        self.send(&HandshakeMessage::Refused(reason)).await?;
         Err(HandshakeError::Refused(reason))
     }
 

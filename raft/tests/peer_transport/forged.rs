@@ -1,6 +1,6 @@
 //! Messages that a peer must not send, even if an attacker inserted them.
 
-use evermind_lock::command::{Action, Attachment, Command, MemberReport, OpId};
+use evermind_lock::command::{Action, Attachment, Command, Initialize, MemberReport, OpId};
 use evermind_lock::member::NodeInfo;
 use evermind_lock::names::{Holder, IdentityId, Key, Resource};
 use evermind_raft::peer::{ForwardError, PeerRejection};
@@ -61,10 +61,13 @@ fn forged() -> Vec<(&'static str, Command)> {
         ("the end of leases", doing(Action::Expire)),
         (
             "a bootstrap",
-            doing(Action::Bootstrap {
+            doing(Action::Initialize(Initialize {
+                cluster_version: 5,
                 global_prefix: "theirs".into(),
-                initial_members: [3].into(),
-            }),
+                members: [].into(),
+                first_token: 1,
+                hold_off_ms: 0,
+            })),
         ),
         (
             "a member's disk",

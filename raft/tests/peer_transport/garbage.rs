@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_1;
+use evermind_lock::cluster_version::CLUSTER_VERSION_5;
 use evermind_raft::peer::UNAUTHENTICATED_CONNECTIONS_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -28,8 +28,8 @@ async fn a_foreign_protocol_is_rejected_and_counted() {
     let mut foreign = vec![20, 0, 0, 0];
     foreign.extend_from_slice(&[0; 20]);
     let mut cut = vec![30, 0, 0, 0];
-    cut.extend_from_slice(b"evermind\x04\x00");
-    cut.extend_from_slice(&[CLUSTER_VERSION_1, 0]);
+    cut.extend_from_slice(b"evermind\x05\x00");
+    cut.extend_from_slice(&[CLUSTER_VERSION_5, 0]);
     cut.extend_from_slice(&[0xff; 18]);
     let cases: [&[u8]; 6] = [
         b"GET / HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -55,10 +55,10 @@ async fn another_protocol_version_is_refused_in_this_nodes_version() {
     stream.write_all(&hello).await.unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.unwrap();
-    // A rejection with this build's magic, protocol version 4 and cluster version. 3 is `Refused`,
+    // A rejection with this build's magic, protocol version 5 and cluster version. 3 is `Refused`,
     // 2 is `VersionMismatch`.
-    let mut ours = b"\x0d\x00\x00\x00evermind\x04\x00".to_vec();
-    ours.extend_from_slice(&[CLUSTER_VERSION_1, 3, 2]);
+    let mut ours = b"\x0d\x00\x00\x00evermind\x05\x00".to_vec();
+    ours.extend_from_slice(&[CLUSTER_VERSION_5, 3, 2]);
     assert_eq!(answer, ours);
     until("counted", || two.endpoint.stats().snapshot().refused == 1).await;
 }

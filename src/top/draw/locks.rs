@@ -95,7 +95,7 @@ fn cells(list: &LockList, row: &LockRow) -> Cells<6> {
     (cells, style)
 }
 
-/// Formats a time in ms that an older cluster version may not report.
+/// Formats a time in ms that may be absent.
 pub(super) fn time(ms: Option<u64>) -> String {
     ms.map_or_else(|| "-".to_owned(), duration::show)
 }

@@ -1,7 +1,6 @@
 //! The file with a member's name and the plan of its cluster's bootstrap.
 //!
-//! It is separate from the `node` file, whose layout was frozen before nodes had names. It is
-//! written before the `node` file, and counts only if both name the same cluster.
+//! It is written before the `node` file, and counts only if both name the same cluster.
 
 use std::path::Path;
 

@@ -56,7 +56,7 @@ mod tests {
             },
             cluster_ms: 200,
         };
-        let bytes = [1, 1, 3, 9, 1, 1, 2, 1, 3, 1, 2, 3, 4, 1, 2, 3, 4, 200];
+        let bytes = [5, 1, 3, 9, 1, 1, 2, 1, 3, 1, 2, 3, 4, 1, 2, 3, 4, 200];
         assert_eq!(codec::encode(&meta), bytes);
         assert_eq!(codec::decode::<StateMeta>(&bytes).ok(), Some(meta));
     }

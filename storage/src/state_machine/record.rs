@@ -1,7 +1,7 @@
 //! Encoded records of the lock table. Checkpoints and snapshots use the same encoding, so their
 //! digests are comparable.
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_1;
+use evermind_lock::cluster_version::CLUSTER_VERSION_5;
 use evermind_lock::record::{Record, RecordKey};
 use serde::Serialize;
 use twox_hash::XxHash3_128;
@@ -10,7 +10,7 @@ use crate::codec::{self, CodecError, Unsupported};
 
 /// The encoding of [`RecordKey::Meta`]. That record is stored with the table's cluster version, so
 /// it shows whether this binary can read the whole table.
-pub(super) const META_RECORD_KEY: &[u8] = &[CLUSTER_VERSION_1, 0];
+pub(super) const META_RECORD_KEY: &[u8] = &[CLUSTER_VERSION_5, 0];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawRecord {
@@ -34,9 +34,7 @@ pub(super) fn encode_key(key: &RecordKey) -> Vec<u8> {
 pub(super) fn encode_record(record: &Record) -> Vec<u8> {
     let mut bytes = encode_at(record.cluster_version(), record);
     if matches!(record, Record::Meta(_)) {
-        let (cluster_version, _) =
-            settings(&bytes).expect("a meta record contains the cluster version");
-        bytes[0] = codec::version_byte(cluster_version.max(CLUSTER_VERSION_1));
+        bytes[0] = table_version(&bytes).expect("a meta record contains the cluster version");
     }
     bytes
 }
@@ -44,29 +42,16 @@ pub(super) fn encode_record(record: &Record) -> Vec<u8> {
 /// Checks that this binary can read the table whose encoded meta record is `meta`. Leaves the
 /// detection of damage to [`decode`].
 pub(super) fn check_supported(meta: &[u8]) -> Result<(), Unsupported> {
-    let Some(byte) = meta.first() else {
-        return Ok(());
-    };
-    if codec::supported_version(*byte)? != CLUSTER_VERSION_1 {
-        return Ok(());
-    }
-    match settings(meta) {
-        // Development builds stored the record as version 1 at every cluster version.
-        Some((version, _)) if version > CLUSTER_VERSION_1 => Err(Unsupported::Development),
-        Some((_, true)) => Err(Unsupported::TooOld),
-        // Release 0.2.0 stores version 1 until it applies `Initialize`.
-        Some((_, false)) | None => Ok(()),
-    }
+    meta.first().copied().map_or(Ok(()), codec::check_version)
 }
 
-/// Reads the cluster version, and whether the cluster is bootstrapped, from an encoded meta record
-/// without decoding the whole record. The positions never change: the version byte, the record tag,
-/// ten integers, the cluster version, the next node id, and the tag of the optional global prefix.
-fn settings(meta: &[u8]) -> Option<(u8, bool)> {
-    type Start = (u8, u32, [u64; 10], u8, u64, bool);
+/// Reads the cluster version from an encoded meta record without decoding the whole record. The
+/// positions never change: the version byte, the record tag, ten integers and the cluster version.
+fn table_version(meta: &[u8]) -> Option<u8> {
+    type Start = (u8, u32, [u64; 10], u8);
     let decoded = bincode::decode_from_slice::<Start, _>(meta, bincode::config::standard());
-    let ((.., cluster_version, _, has_prefix), _) = decoded.ok()?;
-    Some((cluster_version, has_prefix))
+    let ((.., cluster_version), _) = decoded.ok()?;
+    Some(cluster_version)
 }
 
 fn encode_at(cluster_version: u8, value: &impl Serialize) -> Vec<u8> {

@@ -4,7 +4,6 @@
 //! without faults, in which all nodes run and there is a leader.
 
 use crate::check::Check;
-use crate::history::options::Options;
 use crate::history::redis::{RedisCall, RedisReply};
 use crate::history::{History, Moment, NoReply, Op, Record, Reply};
 use crate::rules::describe;
@@ -220,11 +219,6 @@ fn outside_contract(record: &Record) -> Option<String> {
         | (409, "kind_mismatch" | "limit_mismatch" | "uuid_in_use" | "would_deadlock") => acquires,
         (409, "max_hold" | "session_lock") => {
             matches!(record.op, Op::Extend { .. } | Op::SetLease { .. })
-        }
-        (409, "cluster_conflict") => {
-            record.needs_version_3()
-                || record.session().is_some()
-                || record.details.options != Options::default()
         }
         (404, "session_not_found") => record.session().is_some(),
         (404, "lock_not_found") | (409, "not_owner" | "force_released") => holds,

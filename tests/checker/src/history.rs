@@ -368,19 +368,6 @@ impl Record {
         }
     }
 
-    /// Returns `true` if the request uses a pool, a hold, or a lease of cluster version 3.
-    pub fn needs_version_3(&self) -> bool {
-        const DAY_MS: u64 = 86_400_000;
-        let options = &self.details.options;
-        match self.op {
-            Op::Acquire { lease_ms, .. } => {
-                lease_ms > DAY_MS || options.is_hold || !options.any_of.is_empty()
-            }
-            Op::SetLease { .. } => true,
-            _ => options.after_ms > DAY_MS,
-        }
-    }
-
     /// The id of the session that the request opened or names.
     pub fn session(&self) -> Option<&str> {
         match self.op {

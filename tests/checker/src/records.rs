@@ -62,8 +62,6 @@ pub enum TableRecord {
     Description(Description),
     /// The notice of a forced release, kept for the former holder.
     ForcedRelease(ForcedReleaseRecord),
-    /// The join token for which a node id is reserved.
-    ReservedNode(u64),
     /// A lock that the layout of cluster version 1 cannot hold.
     FullLock(FullLockRecord),
     /// A session.

@@ -165,8 +165,6 @@ pub struct Model {
     /// The cluster time before which nothing new is granted.
     hold_off_until_ms: u64,
     sessions: BTreeMap<SessionId, SessionRecord>,
-    /// The join token for which each id is reserved.
-    reserved: BTreeMap<NodeId, u64>,
     /// The descriptions that holders and waiters supplied.
     descriptions: BTreeMap<(Resource, Holder), Description>,
     forced: BTreeMap<(Resource, Holder), ForcedReleaseRecord>,
@@ -194,7 +192,7 @@ impl Model {
     /// An empty table at cluster time 0.
     pub fn new() -> Self {
         Self {
-            cluster_version: 2,
+            cluster_version: 5,
             ..Self::default()
         }
     }
@@ -300,10 +298,8 @@ impl Model {
                 self.detach_node(node, incarnation);
                 Outcome::Done
             }
-            (Action::Expire | Action::Bootstrap { .. }, _) => Outcome::Done,
+            (Action::Expire, _) => Outcome::Done,
             (Action::RecordMember(report), _) => self.record_member(report),
-            (Action::AddMember(add), _) => self.add_member(add),
-            (Action::ReserveNode { token }, _) => self.reserve_node(token),
             (Action::ChangeMember(change), _) => self.change_member(change),
             (Action::RemoveMember(node), _) => self.remove_member(node),
             (Action::Initialize(initial), _) => self.initialize(initial),

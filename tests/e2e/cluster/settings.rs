@@ -139,7 +139,7 @@ fn the_check_refuses_a_certificate_that_does_not_cover_a_member() {
     machine.node.start();
     machine.bootstrap(OLD);
     check_with("other.example").failed(78, "does not cover 127.0.0.1");
-    // Release 0.2.0 stored no name for a member with `--node-id`.
+    // A restored directory has no name yet.
     fs::remove_file(machine.node.data_dir.join("member")).unwrap();
     check_with("other.example").failed(78, "does not cover 127.0.0.1");
     assert!(check_with("127.0.0.1").status.success());

@@ -240,7 +240,6 @@ pub fn stripped(mut command: Command) -> Command {
             command.env_remove(name);
         }
     }
-    // Not `EVERMIND_CONTEXTS_FILE`: the nodes of earlier versions refuse a variable that they lack.
     command.env("XDG_CONFIG_HOME", "/dev/null");
     command.env("XDG_RUNTIME_DIR", "/dev/null");
     command

@@ -33,7 +33,7 @@ struct Flood {
 impl Flood {
     fn new(step: &mut Step<'_>) -> Self {
         let caller = step.caller();
-        let is_pool = step.uses_version_3(50);
+        let is_pool = step.uses_option(50);
         let choices = &mut step.choices;
         let permits = LockMode::Permits {
             permits: 1,

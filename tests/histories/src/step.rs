@@ -1,6 +1,5 @@
 //! The context in which one step is generated, and the values that several actions need.
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{KeyId, OpId, SessionId};
 use evermind_lock::names::Holder;
 use evermind_lock::table::LockTable;
@@ -21,14 +20,9 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Returns `true` with this probability, if the history may use the features of version 3.
-    pub(crate) fn uses_version_3(&mut self, percent: u64) -> bool {
-        let is_allowed = match self.mix {
-            Mix::Exclusive => false,
-            Mix::Hostile => true,
-            _ => self.table.cluster_version() >= CLUSTER_VERSION_3,
-        };
-        is_allowed && self.choices.percent(percent)
+    /// Returns `true` with this probability, unless the history has only plain exclusive locks.
+    pub(crate) fn uses_option(&mut self, percent: u64) -> bool {
+        self.mix != Mix::Exclusive && self.choices.percent(percent)
     }
 
     pub(crate) fn caller(&mut self) -> KeyId {

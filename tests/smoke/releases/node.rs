@@ -49,7 +49,7 @@ impl Node {
         }
     }
 
-    pub(super) fn redis(&self) -> redis::Connection {
+    fn redis(&self) -> redis::Connection {
         let address = redis_address(self.process.http);
         redis::Connection::log_in(address, API_KEY, redis::REPLY_WITHIN).unwrap()
     }

@@ -111,7 +111,7 @@ async fn invalid_operations_take_no_room_in_the_pool() {
 
 #[tokio::test]
 async fn a_read_only_key_does_not_displace_releases() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let acme = server.acme_key(None).await;
     let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["read"] });
     let reader = server.post("/api-key", body.to_string()).await.json();
@@ -125,7 +125,7 @@ async fn a_read_only_key_does_not_displace_releases() {
 
 #[tokio::test]
 async fn a_long_list_of_forced_releases_is_left_to_a_single_keep_alive() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let acme = server.acme_key(None).await;
     let post = async |path, body: Value| {
         let body = body.to_string();
@@ -152,7 +152,7 @@ async fn a_long_list_of_forced_releases_is_left_to_a_single_keep_alive() {
 
 #[tokio::test]
 async fn unread_errors_are_bounded_in_bytes() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let body = json!({ "licenceKey": LICENCE_KEY, "permissions": ["read"] });
     let reader = server.post("/api-key", body.to_string()).await.json();
     let app = app(server.fake.clone());

@@ -2,8 +2,8 @@
 
 use evermind_lock::audit::AuditEvent;
 use evermind_lock::command::{
-    Acquire, Action, Claim, CreateLicence, Extend, KeyId, KeySet, LicenceId, LockKeys, Release,
-    UpdateLicence,
+    Acquire, Action, Claim, CreateLicence, Extend, KeyId, KeySet, LeaseChange, LicenceId, LockKeys,
+    Release, UpdateLicence,
 };
 use evermind_lock::names::{Holder, IdentityId, Key, Owner, Resource};
 
@@ -138,11 +138,18 @@ impl Fake {
 
 fn describe(action: &Action) -> Option<String> {
     Some(match action {
-        Action::Acquire(_) | Action::Extend(_) | Action::Release(_)
-            if action.cluster_version() == 1 =>
-        {
-            return None;
-        }
+        Action::Acquire(acquire) if acquire.claim.is_plain() => return None,
+        Action::Extend(Extend {
+            keys: LockKeys::One(_),
+            change: LeaseChange::Add(_),
+            ..
+        })
+        | Action::Release(Release {
+            keys: LockKeys::One(_),
+            after_ms: 0,
+            outcome: None,
+            ..
+        }) => return None,
         Action::CreateLicence(CreateLicence {
             name,
             identity,

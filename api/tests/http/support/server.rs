@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, AuditFile, Limits, MetricsAccess, serve};
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
-use evermind_lock::command::Action;
 use evermind_lock::outcome::{Outcome, Refusal};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -44,18 +42,6 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) async fn start(answer: Answer) -> Self {
         Self::with(answer, Limits::default()).await
-    }
-
-    /// Starts a server at the highest cluster version, which applies every action to its table.
-    pub(crate) async fn upgraded() -> Self {
-        let server = Self::start(Answer::Apply).await;
-        assert_eq!(
-            server
-                .fake
-                .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)),
-            Outcome::Done
-        );
-        server
     }
 
     /// Creates an API key of the tenant `acme` with every permission but `hold`. Returns its secret.

@@ -3,8 +3,6 @@
 use std::num::NonZeroU32;
 
 use evermind_api::Limits;
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
-use evermind_lock::command::Action;
 
 use crate::support::fake::Answer;
 use crate::support::fixtures::ACME;
@@ -42,7 +40,7 @@ async fn keys_that_a_proxy_would_rewrite_in_a_path_reach_their_lock() {
         ("a%2Bb%20%26key%3Dc", "a+b &key=c"),
     ] {
         // A server for each key, to stay below the rate limit for forced changes.
-        let server = Server::upgraded().await;
+        let server = Server::start(Answer::Apply).await;
         let forcer = server.acme_key(None).await;
         server.fake.answer(Answer::Grant);
         for holder in ["holder", "waiter"] {
@@ -103,7 +101,7 @@ async fn exactly_one_valid_key_is_required() {
 
 #[tokio::test]
 async fn credentials_prefixes_and_permissions_are_checked() {
-    let server = Server::upgraded().await;
+    let server = Server::start(Answer::Apply).await;
     let ci = server.acme_key(Some("ci/")).await;
     server.fake.answer(Answer::Grant);
     server.fake.claim(ACME, "ci/job", "holder");
@@ -136,9 +134,6 @@ async fn the_rate_limits_apply() {
     for (limits, per_second, skipped, subject) in cases {
         let server = Server::with(Answer::Apply, limits).await;
         let server = server.with_rate_limit(per_second);
-        server
-            .fake
-            .apply(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX));
         let forcer = server.acme_key(None).await;
         server.fake.answer(Answer::Grant);
         for (method, path) in &requests(&forcer, "k")[skipped..] {

@@ -20,7 +20,7 @@ pub struct HistoryQuery<'a> {
     pub prefix: &'a str,
     /// Omits the records that ended longer ago than this.
     pub last: Option<Duration>,
-    /// Only the grants whose release reported this outcome. Release 0.2.0 refuses it.
+    /// Only the grants whose release reported this outcome.
     pub outcome: Option<&'a JobOutcome>,
     /// The maximum number of records: 1 to 1000 (default 100).
     pub limit: Option<u32>,

@@ -58,7 +58,7 @@ fn a_value_keeps_its_tag_and_is_bounded() {
     let bytes = list(&[&[10, 2, 0xff, 0]]);
     let options = decode(&bytes).unwrap();
     assert_eq!(options.value.as_ref().unwrap().as_bytes(), [0xff, 0]);
-    assert_eq!(options.list_version(), Some(CLUSTER_VERSION_3));
+    assert_eq!(options.list_version(), Some(CLUSTER_VERSION_5));
     assert_eq!(encode_to_vec(&options, standard()).unwrap()[1..], bytes);
     let of_length = |length| {
         let value = encode_to_vec(vec![7_u8; length], standard()).unwrap();

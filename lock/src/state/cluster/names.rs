@@ -120,7 +120,6 @@ impl Cluster {
             replaces: self.predecessor(&info.peer),
             info,
             role,
-            token: None,
         });
         Ok(node)
     }

@@ -1,7 +1,6 @@
 //! Deduplication by `Idempotency-Key`: a retry gets the response of the original request.
 //!
-//! A new record is keyed by the digest of its idempotency key. A table that was raised from cluster
-//! version 1 can still have records that are keyed by the text.
+//! A record is keyed by the digest of its idempotency key.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,9 +8,9 @@ use super::record::{Answer, DedupRecord, Found, Lookup, RequestSlot, RequestStat
 use crate::collections::{ChunkedMap, CowMap, HashKey};
 use crate::ensure::ensure;
 use crate::limits::{IDEMPOTENCY_KEYS_MAX, IDEMPOTENCY_MS};
-use crate::names::{IdentityId, Key};
+use crate::names::IdentityId;
 use crate::outcome::{Limit, Refusal};
-use crate::request::{DedupId, DigestId, IdempotencyId, KeyDigest};
+use crate::request::{IdempotencyId, RequestId};
 use crate::state::changed::Changed;
 use crate::state::pool_usage::PoolUsage;
 
@@ -27,24 +26,15 @@ pub struct IdempotencyRecord {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    deadlines: ChunkedMap<DedupId>,
+    deadlines: ChunkedMap<IdempotencyId>,
     usage: PoolUsage,
-    /// The number of records keyed by text rather than by digest.
-    texts: usize,
 }
 
 impl Index {
-    fn count(&mut self, id: &DedupId, before: usize, after: usize) {
-        self.usage.change(id.identity(), before, after);
-        if matches!(id, DedupId::Text(_)) {
-            self.texts = self.texts + after - before;
-        }
-    }
-
-    fn of(records: &CowMap<DedupId, IdempotencyRecord>) -> Self {
+    fn of(records: &CowMap<IdempotencyId, IdempotencyRecord>) -> Self {
         let mut index = Self::default();
         for (id, record) in records.iter() {
-            index.count(id, 0, 1);
+            index.usage.change(&id.identity, 0, 1);
             if let Some(until_ms) = record.until_ms {
                 let at = (until_ms, record.sequence);
                 index.deadlines.insert(at, id.clone());
@@ -56,10 +46,10 @@ impl Index {
 
 #[derive(Debug)]
 pub(crate) struct IdempotencyRecords {
-    records: CowMap<DedupId, IdempotencyRecord>,
+    records: CowMap<IdempotencyId, IdempotencyRecord>,
     next_sequence: u64,
     index: Index,
-    pub(crate) changed: Changed<DedupId>,
+    pub(crate) changed: Changed<IdempotencyId>,
 }
 
 impl IdempotencyRecords {
@@ -67,7 +57,10 @@ impl IdempotencyRecords {
         Self::restore(CowMap::new(hash_key), 1)
     }
 
-    pub(crate) fn restore(records: CowMap<DedupId, IdempotencyRecord>, next_sequence: u64) -> Self {
+    pub(crate) fn restore(
+        records: CowMap<IdempotencyId, IdempotencyRecord>,
+        next_sequence: u64,
+    ) -> Self {
         Self {
             index: Index::of(&records),
             records,
@@ -76,29 +69,12 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(crate) fn records(&self) -> &CowMap<DedupId, IdempotencyRecord> {
+    pub(crate) fn records(&self) -> &CowMap<IdempotencyId, IdempotencyRecord> {
         &self.records
     }
 
     pub(crate) fn next_sequence(&self) -> u64 {
         self.next_sequence
-    }
-
-    /// Returns the id of the deduplication record for an idempotency key. The id normally contains
-    /// a digest of the key. It contains the key's text instead if `prefix` is `None`, and a record
-    /// is already stored under that text.
-    pub(super) fn id_of(&self, id: IdempotencyId, prefix: Option<&Key>) -> DedupId {
-        // Expired records count too: a disconnect can renew one, which would leave two records for
-        // a key.
-        let has_text = || self.records.get(&DedupId::Text(id.clone())).is_some();
-        if prefix.is_none() && self.index.texts > 0 && has_text() {
-            return DedupId::Text(id);
-        }
-        DedupId::Digest(DigestId {
-            digest: KeyDigest::of(&id.key, prefix),
-            identity: id.identity,
-            operation: id.operation,
-        })
     }
 
     pub(super) fn count_of(&self, identity: &IdentityId) -> usize {
@@ -107,7 +83,7 @@ impl IdempotencyRecords {
 
     pub(super) fn look_up(
         &self,
-        id: DedupId,
+        id: IdempotencyId,
         fingerprint: [u8; 16],
         is_capped: bool,
         now_ms: u64,
@@ -118,7 +94,7 @@ impl IdempotencyRecords {
         let credit = match record {
             Some(record) => match record.request.look_up(fingerprint)? {
                 Found::Open(resource, holder) => {
-                    return Ok(Lookup::Open(resource, holder, id.request()));
+                    return Ok(Lookup::Open(resource, holder, RequestId::Digest(id.digest)));
                 }
                 Found::Answered(answer) => return Ok(Lookup::Answered(answer)),
                 Found::Paid(attempts) => attempts,
@@ -126,7 +102,7 @@ impl IdempotencyRecords {
             None if !self
                 .index
                 .usage
-                .has_room(id.identity(), 1, IDEMPOTENCY_KEYS_MAX) =>
+                .has_room(&id.identity, 1, IDEMPOTENCY_KEYS_MAX) =>
             {
                 return Err(Refusal::LimitReached(Limit::IdempotencyKeys));
             }
@@ -140,13 +116,13 @@ impl IdempotencyRecords {
         })))
     }
 
-    pub(super) fn insert(&mut self, id: DedupId, request: DedupRecord, now_ms: u64) {
+    pub(super) fn insert(&mut self, id: IdempotencyId, request: DedupRecord, now_ms: u64) {
         // Replaces the record of an earlier grant that was released, and one that has expired.
         self.remove(&id);
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.changed.insert(id.clone());
-        self.index.count(&id, 0, 1);
+        self.index.usage.change(&id.identity, 0, 1);
         let until_ms = (!request.is_open()).then(|| now_ms.saturating_add(IDEMPOTENCY_MS));
         if let Some(until_ms) = until_ms {
             self.index
@@ -161,7 +137,7 @@ impl IdempotencyRecords {
         self.records.insert(id, record);
     }
 
-    pub(super) fn resolve(&mut self, id: &DedupId, answer: Answer, now_ms: u64) {
+    pub(super) fn resolve(&mut self, id: &IdempotencyId, answer: Answer, now_ms: u64) {
         // A record that is not open belongs to an earlier acquire. It is replaced when this one is
         // kept.
         let record = self.records.get(id);
@@ -170,11 +146,11 @@ impl IdempotencyRecords {
         }
     }
 
-    pub(super) fn remove(&mut self, id: &DedupId) {
+    pub(super) fn remove(&mut self, id: &IdempotencyId) {
         let Some(record) = self.records.remove(id) else {
             return;
         };
-        self.index.count(id, 1, 0);
+        self.index.usage.change(&id.identity, 1, 0);
         if let Some(until_ms) = record.until_ms {
             self.index.deadlines.remove(&(until_ms, record.sequence));
         }
@@ -182,18 +158,18 @@ impl IdempotencyRecords {
     }
 
     /// If an acquire was granted with fencing token `token`, returns the attempts charged for it.
-    pub(super) fn granted_with(&self, id: &DedupId, token: u64) -> Option<u32> {
+    pub(super) fn granted_with(&self, id: &IdempotencyId, token: u64) -> Option<u32> {
         self.records.get(id)?.request.granted_with(token)
     }
 
     /// Marks an acquire as already charged `attempts`, so that a retry is not charged again. Used
     /// when the client never received its grant.
-    pub(super) fn give_credit(&mut self, id: &DedupId, attempts: u32, now_ms: u64) {
+    pub(super) fn give_credit(&mut self, id: &IdempotencyId, attempts: u32, now_ms: u64) {
         self.change(id, RequestState::Paid { attempts }, now_ms);
     }
 
     /// Updates a record's state and restarts its retention period.
-    fn change(&mut self, id: &DedupId, state: RequestState, now_ms: u64) {
+    fn change(&mut self, id: &IdempotencyId, state: RequestState, now_ms: u64) {
         let Some(record) = self.records.get_mut(id) else {
             return;
         };
@@ -210,7 +186,7 @@ impl IdempotencyRecords {
         self.changed.insert(id.clone());
     }
 
-    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&DedupId> {
+    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<&IdempotencyId> {
         let ((until_ms, _), id) = self.index.deadlines.first()?;
         (until_ms < now_ms).then_some(id)
     }
@@ -231,7 +207,7 @@ impl IdempotencyRecords {
                 "idempotency record {id:?} has a sequence number that was not issued yet"
             );
             ensure!(
-                record.request.fits(id.operation())
+                record.request.fits(id.operation)
                     && record.request.is_open() == record.until_ms.is_none(),
                 "idempotency record {id:?} has the wrong response type or expiry"
             );
@@ -244,8 +220,7 @@ impl IdempotencyRecords {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::names::IdentityId;
-    use crate::request::OperationKind;
+    use crate::request::{KeyDigest, OperationKind};
 
     /// Looks up a new key of `tenant` while the tenants "0", "1", and so on have `each` keys each.
     fn refusal(tenant: &str, tenant_count: usize, each: usize) -> Option<Refusal> {
@@ -254,11 +229,11 @@ mod tests {
             let identity = IdentityId::new(&number.to_string()).unwrap();
             records.index.usage.change(&identity, 0, each);
         }
-        let id = DedupId::Digest(DigestId {
+        let id = IdempotencyId {
             digest: KeyDigest([1; 16]),
             identity: IdentityId::new(tenant).unwrap(),
             operation: OperationKind::Acquire,
-        });
+        };
         records.look_up(id, [0; 16], false, 0).err()
     }
 

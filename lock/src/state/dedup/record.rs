@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::SessionId;
 use crate::names::{Holder, IdentityId, Resource};
 use crate::outcome::Refusal;
-use crate::request::{ClientKey, DedupId, OperationKind, RequestId};
+use crate::request::{ClientKey, IdempotencyId, OperationKind, RequestId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DedupRecord {
@@ -105,7 +105,7 @@ impl RequestSlot {
     /// Returns the deduplication key that a queue entry or a grant stores for this request.
     pub(crate) fn name(&self) -> RequestId {
         match &self.at {
-            SlotAt::Key(id) => id.request(),
+            SlotAt::Key(id) => RequestId::Digest(id.digest),
             SlotAt::Client {
                 client, sequence, ..
             } => RequestId::Client(client.client, (*sequence).into()),
@@ -114,7 +114,7 @@ impl RequestSlot {
 }
 
 pub(super) enum SlotAt {
-    Key(DedupId),
+    Key(IdempotencyId),
     Client {
         client: ClientKey,
         sequence: u64,

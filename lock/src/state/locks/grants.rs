@@ -299,12 +299,7 @@ impl Grants {
         Self::Many(Arc::new(Holders::new([held], next_ticket, fence_from)))
     }
 
-    pub(super) fn downgrade(
-        &mut self,
-        origin: Option<Origin>,
-        next_ticket: u64,
-        keeps_delay: bool,
-    ) {
+    pub(super) fn downgrade(&mut self, next_ticket: u64) {
         let mut held = match (&*self, self.first()) {
             (Self::One(grant), _) => Holding {
                 grant: grant.clone(),
@@ -314,13 +309,10 @@ impl Grants {
             (_, Some(held)) => held.clone(),
             (_, None) => return,
         };
-        held.grant.origin = held.grant.origin.or(origin);
         held.options.mode = LockMode::Shared;
         // The lease bounds how long a reader can block a writer.
         held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
-        if !keeps_delay {
-            held.options.lock_delay_ms = 0;
-        }
+        crate::mutant!(DowngradeDropsDelay: held.options.lock_delay_ms = 0);
         *self = Self::starting_with(held, next_ticket);
     }
 

@@ -9,7 +9,6 @@ use crate::collections::CowMap;
 use crate::ids::SessionId;
 use crate::limits::MAX_HOLD_MS_MIN;
 use crate::outcome::Refusal;
-use crate::request::RequestId;
 use crate::session::Session;
 
 /// The holders and the wait queue of one lock. The table deletes a lock that has neither.
@@ -143,15 +142,5 @@ impl Lock {
     pub(crate) fn is_later_member(&self, resource: &crate::names::Resource, ticket: u64) -> bool {
         let pool = self.queue.at(ticket).and_then(Waiter::pool);
         pool.is_some_and(|pool| !pool.is_led_by(resource))
-    }
-
-    /// Returns `true` if the lock stores an idempotency key digest, which needs cluster version 2.
-    pub(crate) fn lists_digest(&self) -> bool {
-        let grants = self.grants.iter();
-        let sole = grants.filter_map(|grant| grant.release_on_disconnect.as_ref());
-        let granted = sole.flat_map(|sole| sole.names.iter());
-        let waiting = self.queue.iter().flat_map(|waiter| &waiter.names);
-        let mut names = granted.chain(waiting);
-        names.any(|name| matches!(name, RequestId::Digest(_)))
     }
 }

@@ -13,7 +13,6 @@ use super::Node;
 use crate::api::{ClusterStatus, MemberState, MemberStatus, Role, WantedRole};
 use crate::node::membership::members;
 use crate::node::shared::LeaderHint;
-use crate::peer::ReadIndexError;
 
 impl Node {
     /// Returns the id of this node.
@@ -78,15 +77,8 @@ impl Node {
         if node == self.id() {
             return own.state;
         }
-        if state.directory.reports_health(node) {
-            let theirs = self.inner.peers.exchange_health(node, own).await;
-            return theirs.map_or(MemberState::Unreachable, |theirs| theirs.state);
-        }
-        // Every version replies to this call, whatever its role, and it changes nothing.
-        match self.inner.peers.read_index(node).await {
-            Err(ReadIndexError::Unreachable(_)) => MemberState::Unreachable,
-            _ => MemberState::Healthy,
-        }
+        let theirs = self.inner.peers.exchange_health(node, own).await;
+        theirs.map_or(MemberState::Unreachable, |theirs| theirs.state)
     }
 
     /// Returns the cluster status as seen by this node. Makes no network request.

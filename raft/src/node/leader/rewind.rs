@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{Action, Command};
 use evermind_lock::table::LockTable;
 use openraft::async_runtime::WatchReceiver;
@@ -59,11 +58,7 @@ async fn correct(
     if date_ms <= clock_ms.saturating_add(DATE_TOLERANCE_MS) {
         return;
     }
-    let hint = if replica.read(LockTable::cluster_version) < CLUSTER_VERSION_3 {
-        "if the clock is correct, run `evermind cluster upgrade`, after which the date is set back"
-    } else if clock_ms < built_ms() || !is_confirmed(replica, raft, peers, clock_ms).await {
-        "check the clocks; the date is set back once a majority of the voters agree with the leader"
-    } else {
+    if clock_ms >= built_ms() && is_confirmed(replica, raft, peers, clock_ms).await {
         tracing::warn!(
             date_ms,
             clock_ms,
@@ -76,12 +71,12 @@ async fn correct(
         propose(&replica.clock, raft, term, command, |_| {}).await;
         // Leaves time to apply the entry.
         return sleep(PAUSE_MAX).await;
-    };
+    }
     if directory.log_throttle.allow(replica.id, "date ahead") {
         tracing::warn!(
             date_ms,
             clock_ms,
-            "the cluster's date is ahead of this machine's clock, so licences and API keys may expire early; hint: {hint}"
+            "the cluster's date is ahead of this machine's clock, so licences and API keys may expire early; hint: check the clocks; the date is set back once a majority of the voters agree with the leader"
         );
     }
 }

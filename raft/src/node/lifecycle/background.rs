@@ -64,7 +64,6 @@ pub(super) fn spawn_consensus_tasks(
     let health = HealthMonitor {
         replica: replica(),
         leadership: leadership(),
-        directory: directory(),
         writer: Arc::clone(&node.state.writer),
         raft: raft(),
         peers: peers(),
@@ -147,7 +146,6 @@ pub(super) fn spawn_storage_tasks(node: &Inner, snapshots: Arc<SnapshotStore>, b
     let repair = HistoryRepair {
         history: Arc::clone(&state.history),
         replica: Arc::clone(&state.replica),
-        directory: Arc::clone(&state.directory),
         peers: node.peers.clone(),
         read_barrier: node.read_barrier.clone(),
     };

@@ -220,6 +220,6 @@ fn the_layout_is_frozen() {
     let mix = |hash: u32, byte: &u8| hash.wrapping_mul(31).wrapping_add(u32::from(*byte));
     assert_eq!(
         (bytes.len(), bytes.iter().fold(0, mix)),
-        (18_316, 724_106_711)
+        (18_316, 1_284_774_838)
     );
 }

@@ -1,4 +1,4 @@
-//! Records the name of a member that has none: after a restore, or an upgrade from 0.2.0.
+//! Records the name of a member that has none, as after a restore.
 
 use std::sync::Arc;
 use std::time::Duration;

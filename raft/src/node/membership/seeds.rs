@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica, Shutdown, StopReason};
 use crate::node::waiting::Waiting;
 use crate::node::waiting::succession;
-use crate::peer::{Contact, PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
+use crate::peer::{PeerClient, Succession, Survey, Surveyed, SurveyedMember, survey_all};
 
 /// The pause between two surveys doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -49,24 +49,6 @@ pub(crate) fn describe(replica: &Replica, own: &LocalMember) -> Survey {
 /// The table alone is not enough: it is empty after a start without a checkpoint.
 fn first_token(table: &LockTable, own: &LocalMember) -> u64 {
     table.first_token().max(own.first_token)
-}
-
-/// Returns this member's reply to a survey by the node `from`, which runs release 0.2.0. That release
-/// stops for any cluster with a higher first token, so an unrelated cluster is not told the token.
-pub(crate) fn describe_to_old(
-    replica: &Replica,
-    succession: &Succession,
-    own: &LocalMember,
-    from: &Contact,
-) -> Survey {
-    let mut survey = describe(replica, own);
-    if from
-        .cluster
-        .is_some_and(|other| other != own.cluster && !succession.lineage.names(other))
-    {
-        survey.first_token = 0;
-    }
-    survey
 }
 
 pub(crate) fn succession_of(replica: &Replica, leadership: &Leadership) -> Succession {

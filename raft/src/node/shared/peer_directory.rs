@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::{MemberReport, NodeId};
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
@@ -98,16 +97,6 @@ impl PeerDirectory {
             .lock()
             .get(&node)
             .map(|contact| contact.history.incarnation)
-    }
-
-    /// Returns the highest cluster version that a peer supported at its last handshake.
-    pub(crate) fn cluster_version(&self, node: NodeId) -> Option<u8> {
-        Some(self.contacts.lock().get(&node)?.info.cluster_version)
-    }
-
-    /// Returns `true` if a peer's release exchanges health reports.
-    pub(crate) fn reports_health(&self, node: NodeId) -> bool {
-        self.cluster_version(node) >= Some(CLUSTER_VERSION_3)
     }
 
     /// Returns a peer that does not support `cluster_version`, and its highest version. Uses

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::api::LAG_MAX;
 use crate::node::consensus::Raft;
-use crate::node::shared::{LeaderHint, Leadership, PeerDirectory, Replica};
+use crate::node::shared::{LeaderHint, Leadership, Replica};
 use crate::node::writes::writer::Writer;
 use crate::peer::PeerClient;
 
@@ -22,7 +22,6 @@ const CHECK_EVERY: Duration = Duration::from_millis(430);
 pub(crate) struct HealthMonitor {
     pub(crate) replica: Arc<Replica>,
     pub(crate) leadership: Arc<Leadership>,
-    pub(crate) directory: Arc<PeerDirectory>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
@@ -103,9 +102,7 @@ impl HealthMonitor {
 
     async fn exchange(&self, node: NodeId) {
         let own = self.leadership.report(&self.replica);
-        if self.directory.reports_health(node)
-            && let Some(theirs) = self.peers.exchange_health(node, own).await
-        {
+        if let Some(theirs) = self.peers.exchange_health(node, own).await {
             self.leadership.health.record(node, theirs);
         }
     }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use evermind_advice::history::Coverage;
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::command::NodeId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -16,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::node::lock_history::LockHistory;
 use crate::node::reads::read_barrier::ReadBarrier;
-use crate::node::shared::{PeerDirectory, Replica};
+use crate::node::shared::Replica;
 use crate::peer::PeerClient;
 
 /// The first delay before a silent member is asked again. It doubles up to [`RETRY_MAX`].
@@ -28,7 +27,6 @@ const ROUNDS_BEFORE_READS: u32 = 2;
 pub(crate) struct HistoryRepair {
     pub(crate) history: Arc<LockHistory>,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) directory: Arc<PeerDirectory>,
     pub(crate) peers: PeerClient,
     pub(crate) read_barrier: ReadBarrier,
 }
@@ -99,23 +97,12 @@ impl HistoryRepair {
         (best, is_finished)
     }
 
-    /// Returns the other members, except those whose release cannot send its history.
+    /// Returns the other members.
     fn members(&self) -> Vec<NodeId> {
-        let members: Vec<_> = self.replica.read(|table| {
-            table
-                .members()
-                .map(|member| (member.node, member.info.cluster_version))
-                .collect()
-        });
-        let is_asked = |&(node, recorded): &(NodeId, u8)| {
-            let supported = self.directory.cluster_version(node).unwrap_or(recorded);
-            node != self.replica.id && supported >= CLUSTER_VERSION_3
-        };
-        members
-            .into_iter()
-            .filter(is_asked)
-            .map(|(node, _)| node)
-            .collect()
+        self.replica.read(|table| {
+            let nodes = table.members().map(|member| member.node);
+            nodes.filter(|node| *node != self.replica.id).collect()
+        })
     }
 
     async fn copy_from(&self, node: NodeId) -> Result<Coverage, String> {

@@ -3,7 +3,6 @@
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
 use evermind_lock::names::NodeName;
-use evermind_storage::codec::Unsupported;
 use openraft::base::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -53,17 +52,12 @@ pub enum PeerRejection {
     /// The peer's certificate was issued for another node.
     #[error("its certificate does not match its node id or name")]
     WrongCertificate,
-    /// The node runs a development build older than 0.2.0, and the cluster version is 2. Such a
-    /// build cannot decode this rejection, so [`PeerRejection::TooOld`] is sent to it instead.
+    /// The node speaks the protocol of a build that was never published.
     #[error(
-        "it runs a development build before 0.2.0, whose cluster version 2 had other layouts and \
-         rules; hint: run that build on all nodes, or create a new cluster"
+        "it runs a build older than release 0.4.0, which cannot share a cluster with this one; \
+         hint: run the same build on all nodes, or create a new cluster with empty data directories"
     )]
-    DevelopmentBuild,
-    /// The node supports only cluster version 1. It cannot decode this rejection, so
-    /// [`PeerRejection::TooOld`] is sent to it instead.
-    #[error("it runs release 0.1.0, which is no longer supported; hint: {}", Unsupported::TooOld.hint())]
-    RetiredRelease,
+    UnpublishedBuild,
 }
 
 impl PeerRejection {

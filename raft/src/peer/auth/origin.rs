@@ -48,7 +48,6 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         }
         Action::NameMember { node, .. } if *node != from.node => Err("a name for another node"),
         Action::Expire
-        | Action::Bootstrap { .. }
         | Action::Initialize(_)
         | Action::RecordMember(_)
         | Action::RewindDate(_)
@@ -78,11 +77,9 @@ pub(crate) fn check_command(from: &Contact, command: &Command) -> Result<(), &'s
         | Action::CreateTrustRule(_)
         | Action::DeleteApiKey { .. }
         | Action::DeleteApiKeyById { .. }
-        | Action::AddMember(_)
         | Action::JoinMember(_)
         | Action::AdmitName { .. }
         | Action::NameMember { .. }
-        | Action::ReserveNode { .. }
         | Action::Session(_)
         | Action::KeepSessions(_)
         | Action::ChangeMember(_)

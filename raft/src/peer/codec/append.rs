@@ -161,9 +161,9 @@ mod tests {
             5, // an append
             5, 0, 0, 0, 0, 0, 0, 0, // stream
             9, 0, 0, 0, // length of the head
-            1, 3, 1, 1, 1, 2, 9, 0, 1, // cluster version, vote, previous, commit, count
+            5, 3, 1, 1, 1, 2, 9, 0, 1, // cluster version, vote, previous, commit, count
             4, 0, 0, 0, // length of the entry
-            1, 3, 10, 0, // cluster version, term, index, blank
+            5, 3, 10, 0, // cluster version, term, index, blank
         ];
         assert_eq!(frames, [expected]);
     }

@@ -7,7 +7,6 @@
 
 use bytes::{Buf, Bytes};
 use evermind_advice::history::Coverage;
-use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use evermind_lock::command::{Command, NodeId};
 use evermind_storage::codec::{self, CodecError};
 use evermind_storage::entry::{LogIdRecord, StoredMembershipRecord, VoteRecord};
@@ -82,14 +81,9 @@ impl Kind {
     }
 
     pub(crate) fn with<T: Serialize>(self, value: &T) -> Vec<u8> {
-        self.with_at(CLUSTER_VERSION_1, value)
-    }
-
-    /// Builds a frame that contains `value`, encoded for `cluster_version`.
-    pub(crate) fn with_at<T: Serialize>(self, cluster_version: u8, value: &T) -> Vec<u8> {
         frame(|out| {
             out.push(self as u8);
-            codec::encode_at(cluster_version, value, out);
+            codec::encode_into(value, out);
         })
     }
 }
@@ -135,17 +129,6 @@ pub(crate) enum HistoryCall {
     Begin { log_index: u64 },
     /// Requests the next chunk.
     Next,
-}
-
-impl Call {
-    /// Returns the cluster version that a peer must support to understand this call.
-    pub(crate) fn cluster_version(&self) -> u8 {
-        match self {
-            Call::LeaderPreference(_) => CLUSTER_VERSION_2,
-            Call::History(_) | Call::Health(_) => CLUSTER_VERSION_3,
-            _ => CLUSTER_VERSION_1,
-        }
-    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

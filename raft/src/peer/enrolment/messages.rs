@@ -16,13 +16,7 @@ pub enum EnrolRequest {
         /// The id of the receiving node.
         node: NodeId,
     },
-    /// Retired: the predecessor of [`EnrolRequest::Commit`]. Keeps the tags of the later variants.
-    RetiredBootstrap,
-    /// Retired: a join with a token.
-    RetiredJoin,
-    /// Retired: a join with a token that names the member to replace.
-    RetiredJoinReplacing,
-    /// Requests the receiver's [`Survey`].
+    /// Requests the receiver's [`Survey`] and [`Succession`].
     Survey,
     /// Makes the receiver a member, once all initial members have accepted the cluster id.
     Commit(BootstrapPlan),
@@ -33,8 +27,6 @@ pub enum EnrolRequest {
         /// The name of the node.
         name: NodeName,
     },
-    /// Requests the receiver's [`Survey`] with its [`Succession`]. Needs cluster version 3.
-    FullSurvey,
 }
 
 /// The reply to an [`EnrolRequest`].
@@ -44,8 +36,6 @@ pub enum EnrolReply {
     Accepted,
     /// The request is permanently rejected, for the given reason. The sender must not retry.
     Refused(String),
-    /// Retired: the rejection of a proposed cluster id. Keeps the tags of the later variants.
-    RetiredOutbid,
     /// The join succeeded: the requesting node is now a member.
     Joined {
         /// The random cluster id.
@@ -58,28 +48,20 @@ pub enum EnrolReply {
     /// A temporary failure, such as no leader. The sender should retry.
     NotNow(String),
     /// The reply to [`EnrolRequest::Survey`].
-    Survey(Survey),
-    /// The reply to [`EnrolRequest::FullSurvey`].
-    FullSurvey(Survey, Succession),
+    Survey(Survey, Succession),
 }
 
 impl EnrolReply {
-    /// Returns the refusal of a bootstrap by a node that has a cluster. A coordinator of release
-    /// 0.2.0 recognises the text.
+    /// Returns the refusal of a bootstrap by a node that has a cluster.
     pub(crate) fn has_cluster() -> Self {
         Self::Refused("it already belongs to a cluster".to_owned())
-    }
-
-    /// Returns the refusal of a request that this release no longer serves.
-    pub(crate) fn retired() -> Self {
-        Self::Refused("this release does not support the request".to_owned())
     }
 }
 
 /// A node's description of itself and its cluster. It comes from local state, which may be stale.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
-    /// The name of the node. Every supported release reports it.
+    /// The name of the node.
     pub name: Option<NodeName>,
     /// The node's cluster; `None` if its data directory is empty.
     pub cluster: Option<ClusterId>,
@@ -111,17 +93,4 @@ pub struct Succession {
     pub lineage: Lineage,
     /// True if the node is the leader or hears from one.
     pub has_leader: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use evermind_storage::codec::encode;
-
-    use super::*;
-
-    #[test]
-    fn the_requests_after_the_retired_ones_keep_their_tags() {
-        assert_eq!(encode(&EnrolRequest::Survey), [1, 4]);
-        assert_eq!(encode(&EnrolRequest::FullSurvey), [1, 7]);
-    }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_lock::limits::MEMBERS_MAX;
 use evermind_lock::names::NodeName;
 use futures_util::future::join_all;
@@ -27,7 +26,6 @@ pub(crate) struct Surveyed {
     pub(crate) target: String,
     pub(crate) contact: Contact,
     pub(crate) survey: Survey,
-    /// A release before cluster version 3 reports none, and is assumed to have a leader.
     pub(crate) succession: Succession,
 }
 
@@ -97,23 +95,9 @@ async fn survey_one(
     let ended = timeout(limit, handshake).await;
     let (mut reader, mut writer, contact) =
         ended.map_err(|_| ConnectionError::TooSlow(limit))??;
-    let mut succession = Succession {
-        has_leader: true,
-        ..Succession::default()
-    };
-
-    let request = if contact.info.cluster_version < CLUSTER_VERSION_3 {
-        EnrolRequest::Survey
-    } else {
-        EnrolRequest::FullSurvey
-    };
-    let survey = match call(&mut reader, &mut writer, &request, limit).await? {
-        EnrolReply::FullSurvey(survey, reported) => {
-            succession = reported;
-            survey
-        }
-        EnrolReply::Survey(survey) => survey,
-        _ => return Err(SurveyError::Unexpected),
+    let reply = call(&mut reader, &mut writer, &EnrolRequest::Survey, limit).await?;
+    let EnrolReply::Survey(survey, succession) = reply else {
+        return Err(SurveyError::Unexpected);
     };
     let host = host_of(address);
     let name = survey.name.as_ref().map_or(host, NodeName::as_str);

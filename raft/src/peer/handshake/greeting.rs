@@ -3,7 +3,7 @@
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
-use evermind_storage::codec::{self, Unsupported};
+use evermind_storage::codec;
 use evermind_storage::data_dir::{ClusterId, DiskHistory};
 use serde::{Deserialize, Serialize};
 
@@ -13,9 +13,9 @@ use crate::peer::codec::frame::frame;
 use crate::peer::endpoint::PeerEndpoint;
 use crate::peer::purpose::Purpose;
 
-/// The handshake's protocol version, unchanged since 0.1.0. New message types do not change it:
-/// they depend on the cluster version, which both sides exchange in the handshake.
-const PROTOCOL: u16 = 4;
+/// The handshake's protocol version. Unpublished builds had lower ones. New message types do not
+/// change it: they depend on the cluster version, which both sides exchange in the handshake.
+pub(super) const PROTOCOL: u16 = 5;
 const MAGIC: [u8; 8] = *b"evermind";
 const HEAD_BYTES: usize = MAGIC.len() + 2;
 /// Maximum total bytes of the addresses, region and version that a node sends in the handshake.
@@ -29,7 +29,7 @@ pub(crate) struct Hello {
     pub(crate) to: NodeId,
     pub(crate) history: DiskHistory,
     pub(crate) info: NodeInfo,
-    /// The sender's cluster version, as a [`codec::version_byte`].
+    /// The sender's cluster version.
     pub(crate) cluster_version: u8,
     pub(crate) purpose: Purpose,
     /// True if the sender has a cluster secret.
@@ -46,7 +46,7 @@ impl Hello {
             to,
             history: identity.history,
             info: identity.info.clone(),
-            cluster_version: codec::version_byte(endpoint.admission.cluster_version()),
+            cluster_version: endpoint.admission.cluster_version(),
             purpose,
             secret: identity.secret.is_some(),
             nonce: endpoint.nonce(),
@@ -57,15 +57,12 @@ impl Hello {
     /// this node's hello message, and `theirs` is the peer's.
     pub(crate) fn check(&self, theirs: &Hello) -> Result<(), PeerRejection> {
         let supports = |binary: &Hello, cluster: &Hello| {
-            codec::version_byte(binary.info.cluster_version) >= cluster.cluster_version
+            binary.info.cluster_version >= cluster.cluster_version
         };
         let is_too_old = !supports(theirs, self) || !supports(self, theirs);
-        if codec::supported_version(theirs.cluster_version) == Err(Unsupported::Development) {
+        if theirs.info.cluster_version < CLUSTER_VERSION_MIN {
             // Also for a join, which would add a member that can never connect.
-            Err(PeerRejection::DevelopmentBuild)
-        } else if theirs.info.cluster_version < CLUSTER_VERSION_MIN {
-            // The binary decides, not its table: an empty table of release 0.2.0 reports version 1.
-            Err(PeerRejection::RetiredRelease)
+            Err(PeerRejection::TooOld)
         } else if self.purpose == Purpose::Enrol && theirs.purpose == Purpose::Enrol {
             // One of the two may have neither a cluster nor an id.
             if theirs.secret == self.secret {
@@ -201,7 +198,7 @@ mod tests {
         let mut expected = Vec::new();
         expected.extend_from_slice(&[97, 0, 0, 0]);
         expected.extend_from_slice(b"evermind");
-        expected.extend_from_slice(&[4, 0, 1, 0, 1]);
+        expected.extend_from_slice(&[5, 0, 5, 0, 1]);
         expected.extend_from_slice(&[7; 16]);
         expected.extend_from_slice(&[1, 2, 252, 4, 3, 2, 1, 3, 4, 5, 1, 6, 7, 10]);
         expected.extend_from_slice(b"http://a:1");

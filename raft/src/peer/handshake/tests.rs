@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 use evermind_lock::command::NodeId;
 use evermind_lock::member::NodeInfo;
 use tokio::io::{AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
@@ -101,49 +101,35 @@ fn hello(node: NodeId, to: NodeId) -> Hello {
 }
 
 #[tokio::test]
-async fn a_development_build_at_cluster_version_2_is_refused() {
-    for purpose in [Purpose::Control, Purpose::Enrol] {
-        let (mut old, accepting) = real(2, None);
-        let mut theirs = hello(1, 2);
-        (
-            theirs.cluster_version,
-            theirs.info.cluster_version,
-            theirs.purpose,
-        ) = (2, 2, purpose);
-        old.send(&HandshakeMessage::Hello(Box::new(theirs))).await;
-        let (error, reply) = tokio::join!(accepting, old.receive());
-        assert_eq!(reply, HandshakeMessage::Refused(PeerRejection::TooOld));
-        assert!(error.to_string().contains("development build"), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn release_0_1_0_is_refused() {
-    for purpose in [Purpose::Control, Purpose::Enrol] {
-        let (mut old, accepting) = real(2, None);
-        let mut theirs = Hello {
-            cluster_version: 1,
-            purpose,
-            ..hello(1, 2)
-        };
-        theirs.info.cluster_version = 1;
-        old.send(&HandshakeMessage::Hello(Box::new(theirs))).await;
-        let (error, reply) = tokio::join!(accepting, old.receive());
-        assert_eq!(reply, HandshakeMessage::Refused(PeerRejection::TooOld));
-        assert!(error.to_string().contains("with release 0.2.0"), "{error}");
+async fn release_0_3_0_is_refused() {
+    // Its reply to a hello in another protocol. Its own hello starts with the same ten bytes.
+    const REPLY: &[u8] = b"\x0d\0\0\0evermind\x04\0\x01\x03\x02";
+    for dials in [None, Some(1)] {
+        let (mut old, handshake) = real(2, dials);
+        old.writer.write_all(REPLY).await.expect("open");
+        let error = handshake.await.to_string();
+        assert!(error.contains("older than release 0.4.0"), "{error}");
     }
 }
 
 #[test]
-fn only_cluster_version_2_admits_an_empty_node_of_release_0_2_0() {
-    let mut old = hello(2, 1);
-    old.cluster_version = 1;
-    old.info.cluster_version = 2;
-    let mut ours = hello(1, 2);
-    assert_eq!(ours.check(&old), Ok(()));
-    ours.cluster_version = evermind_storage::codec::version_byte(3);
-    assert_eq!(ours.check(&old), Err(PeerRejection::TooOld));
-    assert_eq!(ours.check(&hello(2, 1)), Ok(()));
+fn a_binary_below_the_lowest_cluster_version_cannot_even_enrol() {
+    for purpose in [Purpose::Control, Purpose::Enrol] {
+        let [ours, mut old] = [hello(1, 2), hello(2, 1)].map(|hello| Hello { purpose, ..hello });
+        old.info.cluster_version = CLUSTER_VERSION_MIN - 1;
+        assert_eq!(ours.check(&old), Err(PeerRejection::TooOld));
+    }
+}
+
+#[test]
+fn each_binary_must_support_the_cluster_version_of_the_other_node() {
+    let old = hello(2, 1);
+    let mut new = hello(1, 2);
+    new.info.cluster_version = CLUSTER_VERSION_MAX + 1;
+    assert_eq!((new.check(&old), old.check(&new)), (Ok(()), Ok(())));
+    new.cluster_version = CLUSTER_VERSION_MAX + 1;
+    assert_eq!(new.check(&old), Err(PeerRejection::TooOld));
+    assert_eq!(old.check(&new), Err(PeerRejection::TooOld));
 }
 
 #[tokio::test]

@@ -54,7 +54,7 @@ impl Control {
             NotOpened::Closed => CallError::Lost,
         })?;
         let id = request.id;
-        let frame = Kind::Call.with_at(call.cluster_version(), &CallFrame { id, call });
+        let frame = Kind::Call.with(&CallFrame { id, call });
         // The queue holds everything that may be in flight.
         self.requests.try_send(frame).map_err(|error| match error {
             NotQueued::Full => CallError::Full,

@@ -1,14 +1,10 @@
 //! `evermind cluster upgrade`.
-//!
-//! The nodes' response to the request is no evidence: release 0.2.0 does not check that the members
-//! are up.
 
 use std::time::Duration;
 
 use evermind_client::{Client, MemberInfo, Moment};
-use evermind_lock::cluster_version::{CLUSTER_VERSION_1, CLUSTER_VERSION_MAX};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_process::exit::{Failure, UNAVAILABLE};
-use evermind_storage::codec::Unsupported;
 
 use super::Stop;
 use crate::admin::cluster::poll::poll;
@@ -24,18 +20,11 @@ const HINT: &str = "start every member with the new binary, or remove it, and li
 
 /// Raises the cluster version, and returns it. With `force`, members may be down.
 pub(super) async fn run(client: &Client, observer: &Client, force: bool) -> Result<u8, Stop> {
-    let check = |views: &[View], began| match views::best(views) {
-        Some(cluster) if cluster.level == CLUSTER_VERSION_1 => Ok(None),
-        _ => target(views, began, force).map(Some),
-    };
+    let check = |views: &[View], began| target(views, began, force);
     let cluster_version = poll((observer, true), REPORT_TIMEOUT, check).await?;
     let cluster_version = cluster_version.map_err(|why| {
         let failure = Failure::new(format!("the cluster version was not raised: {why}"));
         failure.hint(HINT).code(UNAVAILABLE)
-    })?;
-    let cluster_version = cluster_version.ok_or_else(|| {
-        Failure::new("the cluster is at cluster version 1, which this binary cannot upgrade")
-            .hint(Unsupported::TooOld.hint())
     })?;
     client.raise_cluster_version(force).await?;
     let cluster = wait(observer, UPGRADE_TIMEOUT, Goal::Upgraded(cluster_version)).await?;

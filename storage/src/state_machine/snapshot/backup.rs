@@ -80,7 +80,7 @@ impl StateMachineHandle {
         let FrozenState { meta, records } = self.0.freeze();
         let header = BackupHeader {
             cluster: origin.cluster,
-            cluster_version: codec::version_byte(records.cluster_version()),
+            cluster_version: records.cluster_version(),
             state: meta,
             wall_ms: origin.wall_ms,
             members: u32::try_from(records.members()).expect("the member count fits u32"),
@@ -156,8 +156,8 @@ impl BackupFile {
     }
 
     fn of(file: Arc<dyn DiskFile>) -> Result<Self, SnapshotError> {
-        let (mut header, _) = read(&*file)?;
-        header.cluster_version = codec::supported_version(header.cluster_version)?;
+        let (header, _) = read(&*file)?;
+        codec::check_version(header.cluster_version)?;
         if header.cluster_version < CLUSTER_VERSION_MIN {
             return Err(Unsupported::TooOld.into());
         }

@@ -64,7 +64,7 @@ pub(crate) fn entry(term: u64, index: u64, bytes: usize) -> Entry {
             command: Arc::new(Command {
                 operation: None,
                 action: Action::Initialize(Initialize {
-                    cluster_version: 2,
+                    cluster_version: 5,
                     global_prefix: "x".repeat(bytes),
                     members: BTreeMap::new(),
                     first_token: 0,

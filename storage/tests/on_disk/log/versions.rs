@@ -1,28 +1,30 @@
 //! Intact entries that this binary must not apply.
 
+use std::sync::Arc;
+
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
+use evermind_lock::command::{Action, Command, Stamp};
 use evermind_storage::codec::Unsupported;
 use evermind_storage::disk::{Disk, write_all_at};
-use evermind_storage::entry;
+use evermind_storage::entry::{self, EntryRecord, PayloadRecord};
 use evermind_storage::log::{LogOpenError, archive, fuzzing};
 use evermind_storage::testing::SimDisk;
+use evermind_storage::types::Proposal;
 
 use super::support::{open, segments};
 
-/// `RaiseClusterVersion(2)`, as the last development build before the change of version 2 wrote it.
-const RAISE: &[u8] = b"\x01\x01\x05\x01\xfb\xfc\0\x01\xfd\x12\x32\x76\xb1\xa2\x01\0\0\0\x13\x02";
-/// `EndAudit`, an action of cluster version 2, from the same build.
+/// A blank entry of release 0.3.0, with which its log begins.
+const BLANK: &[u8] = &[1, 1, 5, 0];
+/// `EndAudit`, as release 0.3.0 wrote it.
 const END_AUDIT: &[u8] =
-    b"\x02\x01\x07\x01\xfb\x72\x14\x01\xfd\x88\x45\x76\xb1\xa2\x01\0\0\x01\x01\x01\x02\x02\x17\x01\x04done";
-/// `Bootstrap`, the first command of a cluster at version 1.
-const BOOTSTRAP: &[u8] = b"\x01\x01\x02\x01\0\x01\0\0\x07\x08Evermind\x01\x01";
+    b"\x03\x01\x07\x01\xfb\x72\x14\x01\xfd\x88\x45\x76\xb1\xa2\x01\0\0\x01\x01\x01\x02\x02\x17\x01\x04done";
 
 #[tokio::test]
 async fn an_unsupported_entry_is_refused_and_the_log_stays_unchanged() {
     for (body, expected) in [
-        (BOOTSTRAP, Unsupported::TooOld),
-        (RAISE, Unsupported::Development),
-        (END_AUDIT, Unsupported::Development),
-        (&[100, 1, 5, 0], Unsupported::TooNew(99)),
+        (BLANK, Unsupported::TooOld),
+        (END_AUDIT, Unsupported::TooOld),
+        (&[100, 1, 5, 0], Unsupported::TooNew(100)),
     ] {
         let disk = SimDisk::default();
         open(&disk).unwrap().shutdown().await;
@@ -42,8 +44,27 @@ async fn an_unsupported_entry_is_refused_and_the_log_stays_unchanged() {
 
 #[test]
 fn raising_the_cluster_version_is_an_entry_of_the_new_version() {
-    let current = [&[3], &RAISE[1..]].concat();
-    let mut written = Vec::new();
-    entry::encode(&entry::decode(&current).unwrap(), &mut written);
-    assert_eq!(written, current);
+    for cluster_version in [CLUSTER_VERSION_MAX, CLUSTER_VERSION_MAX + 1] {
+        let proposal = Proposal {
+            stamp: Stamp {
+                cluster_ms: 0,
+                term: 1,
+                wall_ms: 0,
+            },
+            command: Arc::new(Command {
+                operation: None,
+                action: Action::RaiseClusterVersion(cluster_version),
+            }),
+        };
+        let record = EntryRecord {
+            term: 1,
+            index: 5,
+            payload: PayloadRecord::Normal(proposal),
+        };
+        let mut written = Vec::new();
+        entry::encode(&record.into(), &mut written);
+        assert_eq!(written[0], cluster_version);
+        let is_supported = cluster_version == CLUSTER_VERSION_MAX;
+        assert_eq!(entry::decode(&written).is_ok(), is_supported);
+    }
 }

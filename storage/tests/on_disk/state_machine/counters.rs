@@ -24,7 +24,7 @@ fn refusal(term: u64, index: u64, records: &Records) -> Option<String> {
     let start = fuzzing::frame(1, &codec::encode(&state)).len() + 8;
     let header = BackupHeader {
         cluster: [7; 16],
-        cluster_version: 3,
+        cluster_version: 5,
         state,
         wall_ms: 0,
         members: 0,

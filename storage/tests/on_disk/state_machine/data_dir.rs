@@ -149,7 +149,7 @@ fn the_bytes_of_a_node_file_never_change() {
     // Cluster version, enrolment, node, disk, incarnation, start, previous start, initialized.
     assert_eq!(
         body,
-        [&[1_u8, 3][..], &[7; 16], &[1, 42, 1, 1, 0, 0]].concat()
+        [&[5_u8, 3][..], &[7; 16], &[1, 42, 1, 1, 0, 0]].concat()
     );
     assert_eq!(sum, crc32fast::hash(body).to_le_bytes());
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 use evermind_lock::record::{Record, RecordKey};
 use evermind_lock::table::{LockTable, RestoreError};
 use evermind_storage::codec::{self, Unsupported};
@@ -14,27 +14,31 @@ use evermind_storage::state_machine::{
 use super::snapshot::receive;
 use super::support::Place;
 
-const META_KEY: &[u8] = &[1, 0];
-/// The meta record at cluster version 2, as the last development build before the change of that
-/// version wrote it.
-const META: &[u8] = b"\x01\0\xfb\x5e\x14\xfd\x74\x45\x76\xb1\xa2\x01\0\0\x01\x01\x01\x01\xfb\xfc\0\
-    \xfb\x5e\x14\x02\x02\x02\x02\x01\x08Evermind\0\0\0\0\0";
-/// The magic number and the header of a backup from the same build.
+const META_KEY: &[u8] = &[5, 0];
+/// The magic number and the header of a backup from an unpublished build.
 const BACKUP: &[u8] = b"EVMBACK\x01\x30\0\0\0\x05\x14\x7c\xd9\x01\x01\x33\x6d\x3e\x3b\x54\x13\xc9\x2f\
     \x68\x67\xd9\x53\x48\x09\x08\x84\x02\x01\x01\x06\x01\0\0\x01\x01\x01\x01\x01\xfb\x5e\x14\xfd\x87\
     \x45\x76\xb1\xa2\x01\0\0\x01\x050.1.0";
 
-/// The meta record of a bootstrapped cluster at version 1.
-const VERSION_1: &[u8] =
-    b"\x01\0\0\0\x01\x01\x01\x01\0\0\x01\x01\x01\x02\x01\x08Evermind\0\0\0\0\0";
-/// The meta record of an empty table in release 0.2.0, which has version 1.
-const EMPTY: &[u8] = b"\x01\0\0\0\x01\x01\x01\x01\0\0\x01\x01\x01\0\0\0\0\0\0\0";
+/// Returns the encoded meta record of an empty table at a cluster version, with the version byte 5.
+fn meta(cluster_version: u8) -> Vec<u8> {
+    let mut meta = fuzzing::records(&LockTable::new()).remove(0).1;
+    // In an empty table each of the ten integers before the version takes one byte.
+    meta[12] = cluster_version;
+    meta
+}
+
+fn restore(meta: &[u8]) -> Result<LockTable, RestoreError> {
+    let record: Record = codec::decode(meta).unwrap();
+    LockTable::restore([(RecordKey::Meta, record)])
+}
 
 fn unsupported() -> [(Vec<u8>, Unsupported); 3] {
+    let stored = |byte| [&[byte], &meta(byte)[1..]].concat();
     [
-        (VERSION_1.to_vec(), Unsupported::TooOld),
-        (META.to_vec(), Unsupported::Development),
-        ([&[100], &META[1..]].concat(), Unsupported::TooNew(99)),
+        (stored(1), Unsupported::TooOld),
+        (stored(4), Unsupported::TooOld),
+        (stored(100), Unsupported::TooNew(100)),
     ]
 }
 
@@ -83,54 +87,36 @@ fn an_unsupported_checkpoint_is_refused_and_not_moved_aside() {
 }
 
 #[test]
-fn a_backup_of_a_development_build_is_refused() {
+fn a_backup_of_an_unpublished_build_is_refused() {
     assert!(matches!(
         BackupFile::from_bytes(BACKUP.to_vec()).err(),
-        Some(SnapshotError::Unsupported(Unsupported::Development))
+        Some(SnapshotError::Unsupported(Unsupported::TooOld))
     ));
 }
 
 #[test]
 fn the_meta_record_is_stored_with_the_cluster_version_of_its_table() {
-    let template = fuzzing::records(&LockTable::new()).remove(0).1;
-    // In an empty table each of the ten integers before the version takes one byte.
-    for (cluster_version, byte) in [(2, 3), (3, 4)] {
-        let mut meta = template.clone();
-        meta[12] = cluster_version;
-        let record: Record = codec::decode(&meta).unwrap();
-        let table = LockTable::restore([(RecordKey::Meta, record)]).unwrap();
+    for cluster_version in CLUSTER_VERSION_MIN..=CLUSTER_VERSION_MAX {
+        let mut meta = meta(cluster_version);
+        let table = restore(&meta).unwrap();
         assert_eq!(table.cluster_version(), cluster_version);
-        meta[0] = byte;
+        meta[0] = cluster_version;
         assert_eq!(fuzzing::records(&table), [(META_KEY.to_vec(), meta)]);
     }
 }
 
 #[test]
-fn a_newer_table_is_refused_even_if_its_version_byte_is_supported() {
-    for cluster_version in [CLUSTER_VERSION_MAX + 1, u8::MAX] {
-        let mut meta = fuzzing::records(&LockTable::new()).remove(0).1;
-        // In an empty table each of the ten integers before the version takes one byte.
-        meta[12] = cluster_version;
-        let record: Record = codec::decode(&meta).unwrap();
-        let refused = LockTable::restore([(RecordKey::Meta, record)]).err();
-        assert_eq!(refused, Some(RestoreError::TooNew(cluster_version)));
+fn a_table_of_another_version_is_refused_even_if_its_version_byte_is_supported() {
+    for newer in [CLUSTER_VERSION_MAX + 1, u8::MAX] {
+        assert_eq!(
+            restore(&meta(newer)).err(),
+            Some(RestoreError::TooNew(newer))
+        );
     }
-}
-
-#[test]
-fn a_table_of_release_0_2_0_from_before_the_bootstrap_is_valid() {
-    let position = StateMeta {
-        last_applied: Some(LogIdRecord { term: 1, index: 1 }),
-        membership: StoredMembershipRecord::default(),
-        cluster_ms: 0,
-    };
-    let place = Place::without_sled();
-    let name = format!("{:020}-{:020}.installed", 1, 1);
-    let bytes = fuzzing::encode(&position, [(META_KEY, EMPTY)]);
-    fs::write(place.snapshot().join(name), bytes).unwrap();
-    place.start(0, 0).unwrap();
-
-    let restore = |meta| LockTable::restore([(RecordKey::Meta, codec::decode(meta).unwrap())]);
-    assert_eq!(restore(EMPTY).unwrap(), LockTable::new());
-    assert!(matches!(restore(VERSION_1), Err(RestoreError::TooOld(1))));
+    for older in [0, CLUSTER_VERSION_MIN - 1] {
+        assert_eq!(
+            restore(&meta(older)).err(),
+            Some(RestoreError::TooOld(older))
+        );
+    }
 }

@@ -4,7 +4,7 @@ pub(super) mod names;
 
 use std::collections::{BTreeMap, HashMap};
 
-use evermind_lock::command::Action;
+use evermind_lock::command::{Action, LeaseChange};
 use evermind_lock::outcome::{Event, Outcome};
 
 use self::names::{outcome_name, refusal_name, variant};
@@ -18,13 +18,19 @@ pub(super) struct Coverage(BTreeMap<String, u64>);
 
 impl Coverage {
     pub(super) fn action(&mut self, action: &Action) {
-        let has_two_layouts = action.as_acquire().is_some()
-            || matches!(
-                action,
-                Action::Extend(_) | Action::Release(_) | Action::CreateApiKey { .. }
-            );
-        let is_newer = has_two_layouts && action.cluster_version() > 1;
-        let suffix = if is_newer { " with options" } else { "" };
+        let has_options = match action {
+            Action::Extend(extend) => {
+                extend.keys.count() > 1 || matches!(extend.change, LeaseChange::Set(_))
+            }
+            Action::Release(release) => {
+                release.keys.count() > 1 || release.after_ms > 0 || release.outcome.is_some()
+            }
+            Action::CreateApiKey { terms, .. } => terms.is_some(),
+            other => other
+                .as_acquire()
+                .is_some_and(|acquire| !acquire.claim.is_plain() || acquire.claim.is_lasting()),
+        };
+        let suffix = if has_options { " with options" } else { "" };
         self.count(format!("action {}{suffix}", variant(action)));
     }
 

@@ -165,10 +165,8 @@ impl Logged {
     /// Returns `true` if `record` may be the request for this operation.
     pub(super) fn is_of(&self, record: &Record) -> bool {
         let options = &record.details.options;
-        // Below cluster version 3, the log has no outcomes.
-        let has_its_outcome = [None, options.is_success].contains(&self.options.is_success);
         self.op.is(&record.op)
-            && has_its_outcome
+            && self.options.is_success == options.is_success
             && self.options.after_ms == options.after_ms
             && (!self.is_acquire() || self.options == *options)
             && self.lock == record.first_key()

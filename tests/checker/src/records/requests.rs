@@ -1,19 +1,17 @@
 //! The records by which requests are deduplicated.
 
 use evermind_lock::command::{ClientId, SessionId};
-use evermind_lock::names::{Holder, IdempotencyKey, Resource};
+use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Refusal};
 use serde::Deserialize;
 
 /// The name that identifies retries of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub enum RequestName {
-    /// The `Idempotency-Key`.
-    Key(IdempotencyKey),
+    /// The first 16 bytes of the SHA-256 of the `Idempotency-Key`.
+    Digest([u8; 16]),
     /// The client id and the operation's sequence number.
     Client(ClientId, u64),
-    /// The first 16 bytes of the SHA-256 of the `Idempotency-Key`. Since cluster version 2.
-    Digest([u8; 16]),
 }
 
 /// The open operations of one node.

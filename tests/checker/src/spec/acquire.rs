@@ -64,14 +64,14 @@ impl Model {
         acquire: &Acquire,
         resumed: Option<(u64, u32)>,
     ) -> Outcome {
-        let (options, lease_ms) = self.within_bounds(&acquire.claim);
+        let (options, lease_ms) = Self::within_bounds(&acquire.claim);
         let (caller, lookup) = match self.begin_acquire(acquire, is_lasting(lease_ms, &options)) {
             Ok(found) => found,
             Err(refusal) => return no(refusal),
         };
         let resource = caller.lock(acquire.claim.keys.first());
         let idempotency = acquire.idempotency.as_ref();
-        let name = idempotency.map(|idempotency| self.name_of(&caller, idempotency));
+        let name = idempotency.map(|idempotency| super::idempotency::name_of(&caller, idempotency));
         let mut attempt = Attempt {
             operation,
             caller,
@@ -356,7 +356,7 @@ impl Model {
         self.charge(licence, key_count.saturating_sub(attempt.credit));
         self.keep_on_disconnect(resource, &attempt.holder);
         if shares_now {
-            self.share_lock(resource, attempt.caller.key);
+            self.share_lock(resource);
             let change = LockChange::Downgraded(grant.token);
             self.tell(
                 std::slice::from_ref(resource),

@@ -94,8 +94,7 @@ impl Model {
     }
 
     fn may_only_end_holds(&self, key: KeyId) -> bool {
-        self.cluster_version >= 3
-            && self.caller(key, None).is_ok_and(|caller| caller.may_hold)
+        self.caller(key, None).is_ok_and(|caller| caller.may_hold)
             && self.caller(key, Some((Permission::Force, None))).is_err()
     }
 

@@ -215,9 +215,9 @@ impl Model {
         }
     }
 
-    /// Downgrades the exclusive holder to shared. A grant from cluster version 1 counts from now.
-    pub(super) fn share_lock(&mut self, resource: &Resource, api_key: KeyId) {
-        let (granted_ms, next_ticket) = (self.now_ms, self.tickets + 1);
+    /// Downgrades the exclusive holder to shared.
+    pub(super) fn share_lock(&mut self, resource: &Resource) {
+        let next_ticket = self.tickets + 1;
         let Some(holding) = self.holdings.get_mut(resource) else {
             return;
         };
@@ -226,14 +226,7 @@ impl Model {
                 held.lease_ms = held.grant.length_ms.into();
             }
             held.lease_ms = held.lease_ms.min(LEASE_MS_MAX);
-            held.origin.get_or_insert(OriginRecord {
-                api_key,
-                granted_ms,
-            });
             held.terms.mode = LockMode::Shared;
-            if self.cluster_version < 3 {
-                held.terms.lock_delay_ms = 0;
-            }
             holding.phase = (next_ticket, held.grant.token);
         }
         self.schedule(resource);

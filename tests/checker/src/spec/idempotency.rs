@@ -6,9 +6,7 @@ pub(super) mod nodes;
 use evermind_lock::command::{ClientId, Idempotency, RequestName as Name};
 use evermind_lock::names::{IdempotencyKey, IdentityId, Resource};
 use evermind_lock::outcome::{Limit, Refusal};
-use evermind_lock::record::{
-    ClientKey, DigestId, IdempotencyId, KeyDigest, OperationKind, RecordKey,
-};
+use evermind_lock::record::{ClientKey, IdempotencyId, KeyDigest, OperationKind, RecordKey};
 use sha2::{Digest as _, Sha256};
 
 use super::licences::Caller;
@@ -45,16 +43,8 @@ pub(super) enum Lookup {
     Known(KeptState),
 }
 
-fn by_text(identity: &IdentityId, operation: OperationKind, key: &IdempotencyKey) -> RecordKey {
-    RecordKey::Idempotency(IdempotencyId {
-        identity: identity.clone(),
-        operation,
-        key: key.clone(),
-    })
-}
-
 fn by_digest(identity: &IdentityId, operation: OperationKind, digest: [u8; 16]) -> RecordKey {
-    RecordKey::IdempotencyDigest(DigestId {
+    RecordKey::Idempotency(IdempotencyId {
         digest: KeyDigest(digest),
         identity: identity.clone(),
         operation,
@@ -70,7 +60,6 @@ enum Listed {
 fn listed(resource: &Resource, name: &RequestName) -> Listed {
     let (identity, acquire) = (&resource.identity, OperationKind::Acquire);
     match name {
-        RequestName::Key(key) => Listed::Key(by_text(identity, acquire, key)),
         RequestName::Digest(digest) => Listed::Key(by_digest(identity, acquire, *digest)),
         RequestName::Client(client, sequence) => Listed::Client(*client, *sequence),
     }
@@ -84,37 +73,24 @@ fn known(request: &KeptRequest, fingerprint: [u8; 16]) -> Result<KeptState, Refu
     Ok(request.state.clone())
 }
 
+/// The digest of an `Idempotency-Key`, which covers the prefix of the caller's API key.
+fn digest_of(caller: &Caller, key: &IdempotencyKey) -> [u8; 16] {
+    let scoped = match &caller.prefix {
+        Some(prefix) => format!("{}\n{}", prefix.as_str(), key.as_str()),
+        None => key.as_str().to_owned(),
+    };
+    *Sha256::digest(scoped).first_chunk().expect("32 bytes")
+}
+
+/// The name under which a waiter lists an acquire.
+pub(super) fn name_of(caller: &Caller, idempotency: &Idempotency) -> RequestName {
+    match &idempotency.name {
+        Name::Key(key) => RequestName::Digest(digest_of(caller, key)),
+        Name::Client(operation) => RequestName::Client(operation.client, operation.sequence),
+    }
+}
+
 impl Model {
-    /// The digest of an `Idempotency-Key`, which covers the prefix of the caller's API key. Without
-    /// a prefix, `None` if a record has the key's text.
-    fn digest_of(
-        &self,
-        caller: &Caller,
-        operation: OperationKind,
-        key: &IdempotencyKey,
-    ) -> Option<[u8; 16]> {
-        let as_text = by_text(&caller.identity, operation, key);
-        let scoped = match &caller.prefix {
-            Some(prefix) => format!("{}\n{}", prefix.as_str(), key.as_str()),
-            None if self.idempotency.contains_key(&as_text) => {
-                return None;
-            }
-            None => key.as_str().to_owned(),
-        };
-        Sha256::digest(scoped).first_chunk().copied()
-    }
-
-    /// The name under which a waiter lists an acquire.
-    pub(super) fn name_of(&self, caller: &Caller, idempotency: &Idempotency) -> RequestName {
-        match &idempotency.name {
-            Name::Key(key) => {
-                let digest = self.digest_of(caller, OperationKind::Acquire, key);
-                digest.map_or_else(|| RequestName::Key(key.clone()), RequestName::Digest)
-            }
-            Name::Client(operation) => RequestName::Client(operation.client, operation.sequence),
-        }
-    }
-
     /// Returns `true` if the quotas of a tenant allow no further record for a request.
     fn is_capped(&self, identity: &IdentityId, operation: OperationKind, has_claim: bool) -> bool {
         let own = self
@@ -122,7 +98,7 @@ impl Model {
             .values()
             .filter(|licence| licence.identity == *identity && licence.revoked_ms.is_none());
         let quota: Option<u128> = own.map(|licence| licence.limit.map(u128::from)).sum();
-        let Some(quota) = quota.filter(|_| self.cluster_version >= 3) else {
+        let Some(quota) = quota else {
             return false;
         };
         let factor = match operation {
@@ -157,10 +133,7 @@ impl Model {
         let is_capped = self.is_capped(&identity, operation, has_claim);
         let (place, known) = match name {
             Name::Key(key) => {
-                let id = match self.digest_of(caller, operation, key) {
-                    Some(digest) => by_digest(&identity, operation, digest),
-                    None => by_text(&identity, operation, key),
-                };
+                let id = by_digest(&identity, operation, digest_of(caller, key));
                 let known = self.look_up_key(&identity, &id, fingerprint)?;
                 (Place::Key(id), known)
             }
@@ -212,7 +185,6 @@ impl Model {
     fn key_usage(&self, identity: &IdentityId) -> (usize, usize) {
         let uses = self.idempotency.keys().filter_map(|id| match id {
             RecordKey::Idempotency(id) => Some((&id.identity, 1)),
-            RecordKey::IdempotencyDigest(id) => Some((&id.identity, 1)),
             _ => None,
         });
         usage(identity, uses)

@@ -19,6 +19,15 @@ impl GrantRecord {
     }
 }
 
+/// The longest lease up to `lease_ms` that a lock in this mode can have.
+fn possible_ms(lease_ms: u64, mode: LockMode) -> u64 {
+    match lease_ms {
+        _ if mode != LockMode::Exclusive => lease_ms.min(LEASE_MS_MAX),
+        NO_EXPIRY => NO_EXPIRY,
+        _ => lease_ms.min(LONG_LEASE_MS_MAX),
+    }
+}
+
 impl Model {
     /// The time until an expiry that has not passed.
     pub(super) fn until(&self, end_ms: u64) -> u64 {
@@ -28,19 +37,8 @@ impl Model {
         }
     }
 
-    /// The longest lease up to `lease_ms` that a lock in this mode can have.
-    fn possible_ms(&self, lease_ms: u64, mode: LockMode) -> u64 {
-        match lease_ms {
-            _ if self.cluster_version < 3 || mode != LockMode::Exclusive => {
-                lease_ms.min(LEASE_MS_MAX)
-            }
-            NO_EXPIRY => NO_EXPIRY,
-            _ => lease_ms.min(LONG_LEASE_MS_MAX),
-        }
-    }
-
     /// Clamps the requested options and the lease to their limits.
-    pub(super) fn within_bounds(&self, claim: &Claim) -> (OptionsRecord, u64) {
+    pub(super) fn within_bounds(claim: &Claim) -> (OptionsRecord, u64) {
         let mut terms = OptionsRecord::of(claim);
         if terms.named().is_some() {
             terms.mode = LockMode::Exclusive;
@@ -52,13 +50,12 @@ impl Model {
                 limit,
             };
         }
-        let lease_ms = self.possible_ms(claim.lifetime.lease_ms().max(1), terms.mode);
+        let lease_ms = possible_ms(claim.lifetime.lease_ms().max(1), terms.mode);
         let shortest_ms = terms.session.map_or(lease_ms, |_| 1);
-        let longest_ms = self.possible_ms(LONG_LEASE_MS_MAX, LockMode::Exclusive);
         terms.max_hold_ms = terms
             .max_hold_ms
             .filter(|_| lease_ms != NO_EXPIRY)
-            .map(|max_ms| max_ms.max(shortest_ms).min(longest_ms));
+            .map(|max_ms| max_ms.max(shortest_ms).min(LONG_LEASE_MS_MAX));
         terms.lock_delay_ms = match terms.mode {
             LockMode::Exclusive if terms.keys.is_none() => {
                 terms.lock_delay_ms.min(LOCK_DELAY_MS_MAX)
@@ -77,7 +74,7 @@ impl Model {
         may_hold: bool,
     ) -> Result<u64, Refusal> {
         let left_ms = self.until(held.grant.expires_ms);
-        let is_possible = |ms: u64| self.possible_ms(ms, held.terms.mode) == ms;
+        let is_possible = |ms: u64| possible_ms(ms, held.terms.mode) == ms;
         let is_permitted = |ms: u64| may_hold || ms <= LEASE_MS_MAX;
         let too_long = Refusal::ExtendPastLimit { left_ms };
         match change {

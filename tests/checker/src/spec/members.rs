@@ -1,8 +1,6 @@
 //! The members of the cluster, and their names.
 
-use evermind_lock::command::{
-    AddMember, ChangeMember, Initialize, JoinMember, MemberReport, NodeId,
-};
+use evermind_lock::command::{ChangeMember, Initialize, JoinMember, MemberReport, NodeId};
 use evermind_lock::member::{Member, Role};
 use evermind_lock::names::NodeName;
 use evermind_lock::outcome::{Limit, MemberRefusal, Outcome, Refusal};
@@ -18,10 +16,9 @@ fn refuse(why: MemberRefusal) -> Outcome {
 }
 
 impl Model {
-    /// Returns `true` if the id was assigned before, and is neither a member's nor reserved.
+    /// Returns `true` if the id was assigned before, and is not a member's.
     pub(super) fn is_spent(&self, node: NodeId) -> bool {
-        let is_free = node >= self.next_node || self.reserved.contains_key(&node);
-        !is_free && !self.members.contains_key(&node)
+        node < self.next_node && !self.members.contains_key(&node)
     }
 
     fn free_id(&self) -> NodeId {
@@ -33,7 +30,7 @@ impl Model {
     pub(super) fn record_member(&mut self, report: MemberReport) -> Outcome {
         let node = report.node;
         if !self.members.contains_key(&node) {
-            if self.is_spent(node) || self.reserved.contains_key(&node) {
+            if self.is_spent(node) {
                 return Outcome::Done;
             }
             if self.members.len() >= MEMBERS_MAX {
@@ -50,54 +47,6 @@ impl Model {
             self.next_node = self.free_id();
         }
         Outcome::Done
-    }
-
-    /// A join token reserves one id, until a node joins with it or 64 newer tokens reserve ids.
-    pub(super) fn reserve_node(&mut self, token: u64) -> Outcome {
-        if self.global_prefix.is_none() {
-            return no(Refusal::Member(MemberRefusal::Unknown(0)));
-        }
-        let known = self.reserved.iter().find(|(_, of)| **of == token);
-        if let Some((node, _)) = known {
-            return Outcome::NodeReserved(*node);
-        }
-        let node = self.free_id();
-        self.reserved.insert(node, token);
-        while self.reserved.len() > MEMBERS_MAX {
-            self.reserved.pop_first();
-        }
-        self.next_node = node + 1;
-        Outcome::NodeReserved(node)
-    }
-
-    /// A disk that is a member already keeps its id.
-    pub(super) fn add_member(&mut self, add: AddMember) -> Outcome {
-        let all = self.members.values();
-        if let Some(known) = all.clone().find(|m| m.disk == Some(add.disk)) {
-            return Outcome::MemberAdded(known.node);
-        }
-        let with_token = all.clone().filter(|m| m.token == Some(add.token)).count();
-        if with_token as u64 >= u64::from(add.uses) {
-            return no(Refusal::Member(MemberRefusal::TokenUsed));
-        }
-        if self.members.len() >= MEMBERS_MAX {
-            return no(Refusal::LimitReached(Limit::Members));
-        }
-        let here = all.filter(|m| m.info.peer == add.info.peer).map(|m| m.node);
-        let kept = self.reserved.iter().find(|(_, of)| **of == add.token);
-        let member = Member {
-            node: kept.map_or_else(|| self.free_id(), |(node, _)| *node),
-            disk: Some(add.disk),
-            replaces: here.max(),
-            info: add.info,
-            role: add.role,
-            token: Some(add.token),
-        };
-        let node = member.node;
-        self.reserved.remove(&node);
-        self.next_node = self.next_node.max(node + 1);
-        self.members.insert(node, member);
-        Outcome::MemberAdded(node)
     }
 
     pub(super) fn change_member(&mut self, change: ChangeMember) -> Outcome {
@@ -279,7 +228,6 @@ impl Model {
             replaces: here.map(|member| member.node).max(),
             info,
             role,
-            token: None,
         };
         self.next_node = node + 1;
         self.members.insert(node, member);

@@ -95,8 +95,7 @@ impl Model {
         })
     }
 
-    /// The age of a lock's oldest unexpired grant, in ms. `None` if the lock is free, or if the
-    /// grant is from cluster version 1 and was not downgraded since.
+    /// The age of a lock's oldest unexpired grant, in ms. `None` if the lock is free.
     pub fn held_ms(&self, resource: &Resource) -> Option<u64> {
         Some(self.now_ms - self.live_holder(resource)?.origin?.granted_ms)
     }
@@ -224,18 +223,11 @@ impl Model {
             (RecordKey::Audit(*id), record)
         });
         records.extend(idempotency.chain(keys).chain(licences).chain(terms));
-        let reserved = self.reserved.iter();
-        let reserved = reserved.map(|(node, token)| {
-            (
-                RecordKey::ReservedNode(*node),
-                TableRecord::ReservedNode(*token),
-            )
-        });
         let sessions = self.sessions.iter().map(|(id, session)| {
             let record = TableRecord::Session(session.clone());
             (RecordKey::Session(*id), record)
         });
-        records.extend(audit.chain(reserved).chain(sessions));
+        records.extend(audit.chain(sessions));
         records.extend(members.chain(clients));
         records.extend(self.claim_records());
         records.extend(self.logout_records());

@@ -14,7 +14,7 @@ use crate::scenario::{MINUTE_LONG, Scenario};
 /// `is_bypassed`, `b` is a semaphore, and a lease holds the permit that session 1 needs.
 fn cycle(is_bypassed: bool) -> Scenario {
     let mut scenario = Scenario::new();
-    scenario.enter(None, Action::RaiseClusterVersion(2));
+    scenario.enter(None, Action::Expire);
     for number in [1, 2] {
         let step = SessionStep::Open {
             ttl_ms: 10_000,

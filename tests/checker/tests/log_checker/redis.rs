@@ -55,7 +55,7 @@ fn try_with(value: &str) -> RedisOp {
 /// One pipeline in entries 3 to 5: A gets the lock, B does not, and A releases it.
 fn pipeline() -> Scenario {
     let mut scenario = Scenario::new();
-    scenario.enter(None, Action::RaiseClusterVersion(3));
+    scenario.enter(None, Action::Expire);
     for (value, is_try) in [("a", true), ("b", true), ("a", false)] {
         enter(&mut scenario, value, is_try);
     }

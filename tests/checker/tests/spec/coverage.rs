@@ -27,8 +27,6 @@ impl Missing {
         let recorded = FORMATS.lines().filter_map(|line| {
             let name = names(line.split(' ').nth(2)?).next()?;
             match line.split(':').next()? {
-                // Retired with cluster version 1.
-                "Action" if name == "Bootstrap" => None,
                 "Action" => Some(format!("Action {name}")),
                 "Outcome" => Some(name.to_owned()),
                 "Refusal" => Some(format!("Refused {name}")),

@@ -23,19 +23,17 @@ pub(crate) struct Both {
 }
 
 impl Both {
-    pub(crate) fn new(cluster_version: u8) -> Self {
-        let mut both = Self {
+    pub(crate) fn new() -> Self {
+        Self {
             table: LockTable::new(),
             model: Model::new(),
             log_index: 0,
-        };
-        both.apply(Action::RaiseClusterVersion(cluster_version));
-        both
+        }
     }
 
     /// Returns a table and a model in which `ann` holds a lock, with a quota of 1 and [`MAX`] records.
-    fn full(cluster_version: u8) -> Self {
-        let mut both = Self::new(cluster_version);
+    fn full() -> Self {
+        let mut both = Self::new();
         both.apply(licence(1, Some(1)));
         both.apply(Action::CreateApiKey {
             licence: KeyHash([1; 32]),
@@ -137,7 +135,7 @@ fn extend(name: RequestName) -> Action {
 
 #[test]
 fn at_the_limit_only_retries_and_holders_are_served() {
-    let mut both = Both::full(3);
+    let mut both = Both::full();
     for new in [keyed(MAX), numbered(1, 2), numbered(2, 1)] {
         assert_eq!(both.apply(release("bob", new)), CAPPED);
     }
@@ -157,10 +155,8 @@ fn at_the_limit_only_retries_and_holders_are_served() {
 }
 
 #[test]
-fn the_limit_needs_version_3_and_a_quota_on_every_licence_of_the_identity() {
-    let mut both = Both::full(2);
-    assert_eq!(both.apply(release("bob", numbered(2, 1))), NOT_OWNER);
-    both.apply(Action::RaiseClusterVersion(3));
+fn the_limit_needs_a_quota_on_every_licence_of_the_identity() {
+    let mut both = Both::full();
     assert_eq!(both.apply(release("bob", numbered(3, 1))), CAPPED);
     both.apply(licence(2, None));
     assert_eq!(both.apply(release("bob", numbered(3, 1))), NOT_OWNER);

@@ -70,7 +70,7 @@ impl Both {
 
 #[test]
 fn a_cluster_full_of_rules_takes_only_replacements() {
-    let mut both = Both::new(3);
+    let mut both = Both::new();
     both.apply(licence(1, None));
     both.apply(licence(2, None));
     for number in 1..=MAX {
@@ -91,7 +91,7 @@ fn a_cluster_full_of_rules_takes_only_replacements() {
 
 #[test]
 fn a_rule_is_one_of_the_api_keys_of_its_licence() {
-    let mut both = Both::new(3);
+    let mut both = Both::new();
     both.apply(configured_key(1));
     assert_eq!(both.create(rule(1, 2)), created(2));
     for number in 3..=MAX {

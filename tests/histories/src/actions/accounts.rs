@@ -69,7 +69,7 @@ pub(crate) fn add_configured_key(step: &mut Step<'_>) -> Action {
 
 pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
     let hash = names::api_key(step.choices.number(9..=16));
-    if step.uses_version_3(40) {
+    if step.uses_option(40) {
         return Action::IssueApiKey {
             licence: licence(step),
             hash,
@@ -86,7 +86,7 @@ pub(crate) fn create_key(step: &mut Step<'_>) -> Action {
 pub(super) fn key_terms(step: &mut Step<'_>) -> KeyTerms {
     let prefix = step.choices.pick(&["key-", "key-0", "key-1", "key-2"]);
     let permissions = [Permission::Acquire, Permission::Read, Permission::Force].into_iter();
-    let permissions = permissions.chain(step.uses_version_3(70).then_some(Permission::Hold));
+    let permissions = permissions.chain(step.uses_option(70).then_some(Permission::Hold));
     KeyTerms {
         name: KeyName::new("limited")
             .ok()

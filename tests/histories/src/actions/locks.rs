@@ -54,13 +54,13 @@ fn claim(step: &mut Step<'_>) -> Claim {
             (1, LEASE_MS_MAX..=LEASE_MS_MAX),
         ],
     });
-    if step.uses_version_3(6) {
+    if step.uses_option(6) {
         lease_ms = step.choices.sample(LONG_LEASES);
     }
     if step.mix == Mix::Exclusive || step.choices.percent(10) {
         return Claim::exclusive(names::key(key), lease_ms);
     }
-    let is_pool = step.uses_version_3(if step.mix == Mix::Pools { 50 } else { 15 });
+    let is_pool = step.uses_option(if step.mix == Mix::Pools { 50 } else { 15 });
     let mode = match step.choices.distort(key) {
         _ if is_pool && step.choices.percent(95) => LockMode::Exclusive,
         SEMAPHORE if step.mix == Mix::Pools && step.choices.percent(80) => LockMode::Exclusive,
@@ -79,7 +79,7 @@ fn claim(step: &mut Step<'_>) -> Claim {
             keys(step, key)
         },
         is_pool,
-        is_hold: step.uses_version_3(5),
+        is_hold: step.uses_option(5),
         mode,
         lifetime: Lifetime::new(lease_ms, step.choices.percent(28).then(|| step.session())),
         max_hold_ms: step
@@ -114,7 +114,7 @@ fn any_key(step: &mut Step<'_>, acquire: &Acquire) -> LockKeys {
 }
 
 fn outcome(step: &mut Step<'_>) -> Option<JobOutcome> {
-    step.uses_version_3(40).then(|| JobOutcome {
+    step.uses_option(40).then(|| JobOutcome {
         is_success: step.choices.percent(50),
         message: OutcomeMessage::new("exit code 1")
             .ok()
@@ -156,7 +156,7 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
         let key = step.key();
         (step.caller(), keys(step, key), step.holder())
     };
-    let time_ms = if step.uses_version_3(15) {
+    let time_ms = if step.uses_option(15) {
         step.choices.sample(LONG_LEASES)
     } else {
         step.choices.sample(&[
@@ -169,7 +169,7 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
         ])
     };
     Action::Extend(Extend {
-        change: if step.uses_version_3(35) {
+        change: if step.uses_option(35) {
             LeaseChange::Set(time_ms)
         } else {
             LeaseChange::Add(time_ms)

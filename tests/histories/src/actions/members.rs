@@ -1,14 +1,14 @@
 //! Changes to the members, their names and the cluster version.
 
 use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
-use evermind_lock::command::{Action, AddMember, ChangeMember, MemberReport};
+use evermind_lock::command::{Action, ChangeMember, MemberReport};
 use evermind_lock::member::{InitialMember, Initialize, JoinMember, NodeInfo, Role};
 use evermind_lock::names::NodeName;
 
 use crate::step::Step;
 
 const ROLES: [Role; 3] = [Role::Voter, Role::Learner, Role::Leaving];
-/// One retired cluster version, and the supported ones.
+/// One unsupported cluster version, and the supported ones.
 const VERSIONS: [u8; 3] = [
     CLUSTER_VERSION_MIN - 1,
     CLUSTER_VERSION_MIN,
@@ -73,22 +73,6 @@ pub(crate) fn join(step: &mut Step<'_>) -> Action {
         name: node_name(name),
         disk: disk.into(),
         info: info(step, disk),
-    })
-}
-
-/// Returns an action with a join token, as the logs of 0.2.0 contain.
-pub(crate) fn join_by_token(step: &mut Step<'_>) -> Action {
-    let token = step.choices.number(0..=2);
-    if step.choices.percent(40) {
-        return Action::ReserveNode { token };
-    }
-    let disk = step.choices.number(1..=8);
-    Action::AddMember(AddMember {
-        disk: disk.into(),
-        info: info(step, disk),
-        role: step.choices.pick(&[Role::Voter, Role::Learner]),
-        token,
-        uses: step.choices.pick(&[2, 3]),
     })
 }
 

@@ -17,9 +17,6 @@ pub(crate) fn existing(step: &mut Step<'_>) -> Option<KeyId> {
 }
 
 pub(crate) fn create(step: &mut Step<'_>) -> Action {
-    if !step.uses_version_3(100) {
-        return Action::Expire;
-    }
     let mut create = CreateTrustRule {
         licence: licence(step),
         // Some of these hashes belong to other keys.

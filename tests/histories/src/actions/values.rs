@@ -9,11 +9,8 @@ use super::locks::LONG_LEASES;
 use crate::names;
 use crate::step::Step;
 
-/// Returns a conditional action, or below cluster version 3 an expiry entry.
+/// Returns a conditional action.
 pub(crate) fn conditional(step: &mut Step<'_>) -> Action {
-    if !step.uses_version_3(100) {
-        return Action::Expire;
-    }
     let mut action = Conditional {
         caller: step.caller(),
         keys: keys(step),

@@ -260,7 +260,6 @@ impl<'a> Operator<'a> {
             _ => json!({}),
         };
         let has_trust_rules = self.clients.issued.now().has_trust_rules;
-        // A cluster that is not upgraded yet refuses a rule.
         if has_trust_rules
             && self.rng.chance(800)
             && let Some(api_key) = self.make_rule(&licence, &terms).await

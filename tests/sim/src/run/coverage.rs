@@ -183,8 +183,7 @@ const EXEMPT: &[(&str, &str)] = &[
 
 fn is_exempt(name: &str) -> bool {
     let refusal = name.strip_prefix("refused ");
-    // That action is retired: a node refuses a log that has it.
-    name == "action Bootstrap" || EXEMPT.iter().any(|(exempt, _)| refusal == Some(exempt))
+    EXEMPT.iter().any(|(exempt, _)| refusal == Some(exempt))
 }
 
 /// Adds the observed faults to the checker's coverage counters. Required items that were not

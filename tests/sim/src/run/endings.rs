@@ -1,7 +1,7 @@
 //! The directed faults with which a seed ends: cases that random faults rarely produce.
 
 use evermind_checker::log_checker::LiveView;
-use evermind_lock::command::{Action, AddMember, EvictWaiter, JoinMember, KeyHash};
+use evermind_lock::command::{Action, EvictWaiter, JoinMember, KeyHash};
 use evermind_lock::limits::CLIENT_OPENING_MS;
 use evermind_lock::member::{NodeInfo, Role};
 use evermind_lock::names::{IdentityId, Key, Resource};
@@ -51,7 +51,7 @@ impl Run {
         if self.chaos.is_peaceful() {
             self.refused_changes()?;
             self.refused_joins()?;
-            self.repeated_token_join()?;
+            self.repeated_name()?;
         }
         let has_faults = !self.chaos.is_peaceful();
         let may_clone = has_faults && self.world.stranger.is_none();
@@ -80,13 +80,6 @@ impl Run {
     /// Proposes changes that the table must refuse. A node checks them before it proposes them, so
     /// otherwise they reach the log only in a race.
     fn refused_changes(&mut self) -> Result<(), String> {
-        let spent_token = Action::AddMember(AddMember {
-            disk: 0,
-            info: NodeInfo::default(),
-            role: Role::Voter,
-            token: 0,
-            uses: 0,
-        });
         let unknown_licence = Action::CreateApiKey {
             licence: KeyHash([0; 32]),
             hash: KeyHash([1; 32]),
@@ -103,7 +96,7 @@ impl Run {
         // No member is leaving, and most have waiting clients.
         let nodes = self.world.places.values().map(|place| place.node);
         let removals = nodes.chain([0]).map(Action::RemoveMember);
-        let others = [spent_token, unknown_licence, without_permission];
+        let others = [unknown_licence, without_permission];
         for action in removals.chain(others).collect::<Vec<_>>() {
             let mut decided = self.world.decide(action.clone());
             self.steps(DECIDED_WITHIN_US)?;
@@ -155,21 +148,9 @@ impl Run {
         Ok(())
     }
 
-    /// Proposes the actions of a join with a token, as a retry of the first member. A node of
-    /// release 0.2.0 can still propose them.
-    fn repeated_token_join(&mut self) -> Result<(), String> {
-        let (node, disk) = self.first_member()?;
-        let token = 1;
-        let next = self.world.layout.machines().count() as u64 + 1;
-        self.expect_outcome(&Action::ReserveNode { token }, Outcome::NodeReserved(next))?;
-        let add = Action::AddMember(AddMember {
-            disk,
-            info: NodeInfo::default(),
-            role: Role::Voter,
-            token,
-            uses: 1,
-        });
-        self.expect_outcome(&add, Outcome::MemberAdded(node))?;
+    /// Proposes the name that the first member has already. Otherwise only a restore records one.
+    fn repeated_name(&mut self) -> Result<(), String> {
+        let (node, _) = self.first_member()?;
         let name = name(1);
         self.expect_outcome(&Action::NameMember { node, name }, Outcome::Done)
     }

@@ -12,7 +12,6 @@ use evermind_checker::stored::StoredNode;
 use evermind_checker::{
     Check, ClockBound, Verdict, Violation, WindowOptions, check_history, check_linearizability,
 };
-use evermind_lock::cluster_version::CLUSTER_VERSION_3;
 use evermind_storage::disk::{Disk, write_all_at};
 use evermind_storage::testing::{InlineExecutor, SimDisk};
 use serde::Serialize;
@@ -93,7 +92,7 @@ pub fn check(
         .filter(|record| matches!(record.reply, Reply::Granted { .. }))
         .count() as u64;
     let broken = broken.or_else(|| unreasonable(&history, world));
-    let broken = broken.or_else(|| unreasonable_error(&history, world));
+    let broken = broken.or_else(|| unreasonable_error(&history));
     let mut outcome = Outcome {
         broken,
         grants,
@@ -136,16 +135,10 @@ pub fn check(
 /// Finds the refusal of an unused lock, or a refusal that has no log entry and that no fault
 /// explains.
 fn unreasonable(history: &History, world: &World) -> Option<String> {
-    let is_upgraded = world.layout.first_cluster_version < CLUSTER_VERSION_3;
     let refused = history.records.iter().find(|record| match &record.reply {
         Reply::Refused {
             status: 423 | 429, ..
         } if record.uuid.starts_with(FIRST) => true,
-        Reply::Refused { code, .. }
-            if code == "cluster_conflict" && is_upgraded && record.needs_version_3() =>
-        {
-            false
-        }
         // The body after an acceptance names no entry. The log checker finds it.
         Reply::Refused { .. } if record.details.acceptance.is_some() => false,
         Reply::Refused { status, .. } if record.log_index.is_none() => match status {
@@ -161,12 +154,10 @@ fn unreasonable(history: &History, world: &World) -> Option<String> {
     Some(format!("unexplained refusal: {refused:?}"))
 }
 
-/// Finds an error for a Redis client that neither a fault nor an old cluster version explains.
-fn unreasonable_error(history: &History, world: &World) -> Option<String> {
-    let is_upgraded = world.layout.first_cluster_version < CLUSTER_VERSION_3;
+/// Finds an error for a Redis client that no fault explains.
+fn unreasonable_error(history: &History) -> Option<String> {
     let mut calls = history.redis.iter().flatten();
     let refused = calls.find(|call| match &call.reply {
-        RedisReply::Error(error) if is_upgraded && error.contains("cluster version") => false,
         RedisReply::Error(error) => !error.starts_with("TRYAGAIN "),
         _ => false,
     })?;

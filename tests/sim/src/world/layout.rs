@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 
 use crate::net::HostId;
 use crate::rng::Rng;
@@ -41,7 +41,11 @@ impl Layout {
         Self {
             voters: if rng.chance(FIVE_PER_MILLE) { 5 } else { 3 },
             has_spare: rng.chance(SPARE_PER_MILLE),
-            first_cluster_version: CLUSTER_VERSION_MAX - u8::from(rng.chance(UPGRADE_PER_MILLE)),
+            first_cluster_version: if rng.chance(UPGRADE_PER_MILLE) {
+                CLUSTER_VERSION_MIN
+            } else {
+                CLUSTER_VERSION_MAX
+            },
         }
     }
 

@@ -118,14 +118,8 @@ impl Newcomer<'_> {
     /// Replies to another node's request. May block on a write to the data directory.
     pub(super) fn reply(&self, request: EnrolRequest) -> EnrolReply {
         let cluster = match &request {
-            EnrolRequest::Survey => return EnrolReply::Survey(self.survey()),
-            EnrolRequest::FullSurvey => {
-                return EnrolReply::FullSurvey(self.survey(), Succession::default());
-            }
-            EnrolRequest::RetiredBootstrap
-            | EnrolRequest::RetiredJoin
-            | EnrolRequest::RetiredJoinReplacing => {
-                return EnrolReply::retired();
+            EnrolRequest::Survey => {
+                return EnrolReply::Survey(self.survey(), Succession::default());
             }
             EnrolRequest::JoinByName { .. } => {
                 return EnrolReply::NotNow("the contacted node belongs to no cluster".to_owned());

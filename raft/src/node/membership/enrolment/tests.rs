@@ -199,7 +199,7 @@ async fn a_request_outlasts_a_lost_packet() {
     let mut endpoint = PeerEndpoint::new(testing::identity(), AddressBook::default(), admission);
     endpoint.connector = Arc::new(Lossy);
     let within = Duration::from_secs(5);
-    let asked = ask(&endpoint, "two:7610", &EnrolRequest::FullSurvey, within).await;
+    let asked = ask(&endpoint, "two:7610", &EnrolRequest::Survey, within).await;
     let error = asked.err().unwrap().to_string();
     assert!(error.contains("the peer was reached"), "{error}");
 }

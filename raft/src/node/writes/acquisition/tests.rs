@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
 use evermind_lock::command::{Claim, Idempotency, KeyId};
 use evermind_lock::names::{IdempotencyKey, IdentityId, Key};
 use evermind_lock::outcome::{Decision, Granted, HeldReason, Refusal};
@@ -184,10 +185,11 @@ async fn an_idempotent_acquire_is_not_sent_after_a_suspend() {
 #[tokio::test]
 async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
     let (writer, _queue) = testing::writer();
-    let refusal = async || writer.decide(Action::RewindDate(0)).await.unwrap_err();
-    assert!(matches!(refusal().await, NodeError::NoLeader { .. }));
+    let next = CLUSTER_VERSION_MAX + 1;
+    let refusal = || writer.require_cluster_version(next).unwrap_err();
+    assert!(matches!(refusal(), NodeError::NoLeader { .. }));
     writer.caught_up();
-    assert!(matches!(refusal().await, NodeError::NotUpgraded));
+    assert!(matches!(refusal(), NodeError::NotUpgraded));
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use evermind_lock::outcome::{
 };
 
 /// Evaluates to the names of an enum's variants, each after the prefix. Does not compile if a
-/// variant is missing. Variants after a semicolon are retired, or named elsewhere.
+/// variant is missing. Variants after a semicolon are named elsewhere.
 macro_rules! names {
     ($prefix:literal, $enum:ident: $($variant:ident)* $(; $($skipped:ident)*)?) => {{
         let _exhaustive = |value: &$enum| match value {
@@ -22,17 +22,17 @@ macro_rules! names {
 pub fn coverage_names() -> Vec<&'static str> {
     [
         names!("action", Action:
-            Abandon Acquire AddApiKey AddMember AdmitName BeginAudit ChangeMember
+            Abandon Acquire AddApiKey AdmitName BeginAudit ChangeMember
             CloseSession Conditional CreateApiKey CreateLicence CreateTrustRule
             DeleteApiKey DeleteApiKeyById
             DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
             IssueApiKey JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
-            ReserveNode Resume RevokeLicence RewindDate Session SetLimit UpdateLicence; Bootstrap),
+            Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Compared Done Extended ForceReleased Granted
             GrantedMember LicenceCreated LimitSet
-            MemberAdded NodeReserved Queued Released SessionOpen SessionOpenedBefore SessionsKept
+            MemberAdded Queued Released SessionOpen SessionOpenedBefore SessionsKept
             Stale; Refused),
         names!("refused", Refusal:
             ApiKeyNotFound ClientExpired ExtendPastLimit ForceReleased GrantEnded
@@ -50,7 +50,7 @@ pub fn coverage_names() -> Vec<&'static str> {
         names!("refused LockHeld", HeldReason:
             Detached Evicted NoWait ReleasedWhileWaiting WindowPassed),
         names!("refused Member", MemberRefusal:
-            AddressInUse DiskInUse HasWaits LastVoter NameInUse NotAdmitted TokenUsed TooOld Unknown),
+            AddressInUse DiskInUse HasWaits LastVoter NameInUse NotAdmitted TooOld Unknown),
     ]
     .concat()
 }

@@ -43,7 +43,7 @@ fn first_of<'a>(queue: &'a Queue<'_>, wanted: Option<&IdentityId>) -> Option<(u6
 impl Model {
     /// Processes what is due, as far as the budget goes.
     pub(in crate::spec) fn end_due(&mut self) {
-        let (mut urgent, mut sessions, mut copied): (Round, _, _) = Default::default();
+        let (mut urgent, mut copied): (Round, _) = Default::default();
         if self.log_index.count_ones().is_multiple_of(2) && self.left > 0 {
             self.process_cancelled();
         }
@@ -54,12 +54,6 @@ impl Model {
                     self.process_cancelled();
                 }
             } else if self.process_cancelled() {
-            } else if let Some(work) = self.next_of_sessions(&mut sessions) {
-                self.work(work, &mut copied);
-            } else if let Some((ticket, Subject::Lock(resource))) = self.due(Ends::Position) {
-                self.process_waiter(&resource, ticket);
-            } else if let Some((token, Subject::Lock(resource))) = self.due(Ends::Lease) {
-                self.work(Work::Lease(resource, token), &mut copied);
             } else if let Some((_, Subject::Idempotency(id))) = self.due(Ends::Idempotency) {
                 self.spend();
                 self.drop_idempotency(&id);
@@ -120,8 +114,7 @@ impl Model {
     }
 
     /// The next work that a waiting client may depend on. Grants come first. The rest follows in
-    /// the order of time. From cluster version 3, a tenant without such work uses its turn for its
-    /// earliest other expiry.
+    /// the order of time. A tenant without such work uses its turn for its earliest other expiry.
     fn next_urgent(&self, round: &mut Round) -> Option<Work> {
         let grants = self.to_grant.iter();
         let grants = grants.map(|(_, lock)| (&lock.identity, 0, Work::Grant(lock.clone())));
@@ -133,19 +126,12 @@ impl Model {
             sessions,
             self.lock_queue(Ends::ContendedLease, Work::Lease),
         ];
-        if self.cluster_version < 3 {
-            return self.take_turn(round, &[&queues]);
-        }
         let others = [
             self.session_queue(),
             self.lock_queue(Ends::Position, Work::Wait),
             self.lock_queue(Ends::Lease, Work::Lease),
         ];
         self.take_turn(round, &[&queues, &others])
-    }
-
-    fn next_of_sessions(&self, round: &mut Round) -> Option<Work> {
-        self.take_turn(round, &[&[self.session_queue()]])
     }
 
     /// The earliest work of the next tenant that has any. A new round is ordered by name, and

@@ -7,7 +7,7 @@ use evermind_lock::command::{Acquire, Action, Command, LicenceId, OpId, RequestN
 use evermind_lock::limits::DETACHED_MS;
 use evermind_lock::names::{Holder, Resource};
 use evermind_lock::outcome::{Decision, Event, HeldReason, Outcome, Refusal};
-use evermind_lock::record::{DigestId, KeyDigest, OperationKind, Record, RecordKey};
+use evermind_lock::record::{IdempotencyId, KeyDigest, OperationKind, Record, RecordKey};
 use evermind_lock::table::{AttachmentState, LockTable};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
@@ -120,12 +120,12 @@ fn record(table: &LockTable, acquire: &Acquire) -> Option<serde_json::Value> {
     let RequestName::Key(key) = &acquire.idempotency.as_ref()?.name else {
         return None;
     };
-    let id = DigestId {
+    let id = IdempotencyId {
         digest: KeyDigest::of(key, None),
         identity: tenant_of(acquire.caller),
         operation: OperationKind::Acquire,
     };
-    match table.freeze().record(&RecordKey::IdempotencyDigest(id)) {
+    match table.freeze().record(&RecordKey::Idempotency(id)) {
         Some(Record::Idempotency(record)) => serde_json::to_value(record).ok(),
         _ => None,
     }

@@ -12,7 +12,6 @@ fn member(node: NodeId, role: Role, replaces: Option<NodeId>) -> (NodeId, Member
             peer: format!("host-{node}"),
             ..NodeInfo::default()
         },
-        ..Member::default()
     };
     (node, member)
 }

@@ -241,7 +241,6 @@ impl<'a> Request<'a> {
             | LockChange::Expired(token)
             | LockChange::ForceReleased(token) => {
                 record["fencingToken"] = json!(token);
-                // A grant from cluster version 1 has no age.
                 if let Some(held_ms) = event.held_ms.filter(|_| record["grantedMs"].is_null()) {
                     record["grantedMs"] = json!(event.at_ms - held_ms);
                 }
