@@ -35,6 +35,8 @@ macro_rules! cases {
 
         const _: fn(&Action) = |action| match action {
             $($action)|* => {}
+            #[cfg(feature = "next-version")]
+            Action::SkipToken => {}
         };
     };
 }

@@ -18,6 +18,8 @@ mod detach_node;
 mod extend;
 mod force;
 pub(crate) mod idempotency;
+#[cfg(feature = "next-version")]
+mod next_version;
 mod reattach;
 mod release;
 mod request;
@@ -115,6 +117,8 @@ fn run_other(t: &mut Transition<'_>, action: Action) -> Result<Outcome, Refusal>
         Action::Abandon(attachment) => abandon::run(t, &attachment),
         Action::Reattach(attachment) => reattach::run(t, &attachment),
         Action::DetachNode { node, incarnation } => detach_node::run(t, node, incarnation),
+        #[cfg(feature = "next-version")]
+        Action::SkipToken => next_version::skip_token(state),
         // Every entry removes expired leases and waits. `Expire` only has a larger budget.
         Action::Expire => {}
     }

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 /// The longest step is a replacement: 30 s of silence, and 10 s until the new node votes.
 pub(crate) const STEP_WITHIN: Duration = Duration::from_mins(2);
 
-/// Starts and bootstraps a prepared cluster with the earlier release in `EVERMIND_PREVIOUS`.
+/// Starts and bootstraps a prepared cluster with the earlier binary in `EVERMIND_PREVIOUS`.
 pub(crate) fn start_previous(cluster: &TestCluster) {
     for machine in NODES {
         cluster.node(machine).start_as(previous());

@@ -51,7 +51,7 @@ fn a_wiped_disk() {
     });
 }
 
-/// From the last release, in `EVERMIND_PREVIOUS`, to this build.
+/// From the earlier binary, in `EVERMIND_PREVIOUS`, to this build.
 #[test]
 fn a_rolling_upgrade() {
     let cluster = TestCluster::prepare_named(&[]);

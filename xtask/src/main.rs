@@ -72,13 +72,11 @@ enum Command {
     Claims,
     /// Test a rolling upgrade from an earlier version to this one.
     Upgrade {
-        /// The earlier version: a commit, or the path of a binary. Default: the last release.
-        #[arg(long, value_name = "COMMIT|FILE", default_value = upgrade::RELEASE, hide_default_value = true)]
-        from: String,
+        /// The earlier version: a commit, or the path of a binary. Default: this version, which is
+        /// then upgraded to a build with a cluster version for tests.
+        #[arg(long, value_name = "COMMIT|FILE")]
+        from: Option<String>,
     },
-    /// Build the previous release, for a rolling upgrade to this version, and print the path of the
-    /// binary.
-    Previous,
     /// Build the server with profile-guided optimisation, and print the path of the binary.
     Pgo,
     /// Build the documentation site in target/site, and print the path of its front page.
@@ -123,14 +121,7 @@ fn run(cli: &Cli) -> Result<bool> {
         Command::Counts(arguments) => counts::run(&workspace, arguments),
         Command::Bounds(arguments) => counts::bounds::run(&workspace, arguments),
         Command::Claims => claims::run(&workspace),
-        Command::Upgrade { from } => upgrade::run(&workspace, from).map(|()| true),
-        Command::Previous => {
-            println!(
-                "{}",
-                upgrade::build(&workspace, upgrade::RELEASE)?.display()
-            );
-            Ok(true)
-        }
+        Command::Upgrade { from } => upgrade::run(&workspace, from.as_deref()).map(|()| true),
         Command::Pgo => {
             let host = workspace.compiler("host")?;
             let binary = pgo::build(&workspace, &["build"], &host, &[])?;

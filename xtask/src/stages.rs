@@ -61,11 +61,11 @@ const STAGES: &[Stage] = &[
     Stage::new("redis", &[need::PYTHON, NODE, NPM], clients::redis),
     Stage::new("readme", &[GIT, CURL, need::PYTHON], clients::readme),
     Stage::new("guides", clients::GUIDES, clients::guides),
-    Stage::new("upgrade", &[GIT, TAR], upgrade::stage),
+    Stage::new("upgrade", &[], upgrade::stage),
     Stage::new("loom", &[], testing::interleavings),
     Stage::new("advice", &[], testing::advice),
     Stage::new("apart", &[], lint::apart),
-    Stage::new("scenarios", &[GIT, TAR], upgrade::scenarios),
+    Stage::new("scenarios", &[], upgrade::scenarios),
     Stage::new("dist", &[TAR], packages),
 ];
 

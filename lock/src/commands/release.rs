@@ -13,6 +13,8 @@ use crate::state::dedup::record::Answer;
 use crate::transition::Transition;
 
 pub(super) fn run(t: &mut Transition<'_>, release: &mut Release) -> Result<Outcome, Refusal> {
+    #[cfg(feature = "next-version")]
+    super::next_version::before_release(t.state);
     let after_ms = release.after_ms.min(LONG_LEASE_MS_MAX);
     crate::mutant!(AfterIgnored: let after_ms = 0);
     let request = HolderRequest {

@@ -67,6 +67,8 @@ enum Tag {
     IssueApiKey,
     Conditional,
     CreateTrustRule,
+    #[cfg(feature = "next-version")]
+    SkipToken,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -121,6 +123,8 @@ impl Action {
             | Self::IssueApiKey { .. }
             | Self::Conditional(_)
             | Self::CreateTrustRule(_) => CLUSTER_VERSION_5,
+            #[cfg(feature = "next-version")]
+            Self::SkipToken => crate::cluster_version::CLUSTER_VERSION_6,
         }
     }
 }
@@ -173,6 +177,8 @@ impl Serialize for Action {
             }
             Self::CreateTrustRule(value) => (Tag::CreateTrustRule, value).serialize(s),
             Self::Session(command) => write_session(s, command),
+            #[cfg(feature = "next-version")]
+            Self::SkipToken => Tag::SkipToken.serialize(s),
             Self::Expire => Tag::Expire.serialize(s),
             Self::EndHoldOff => Tag::EndHoldOff.serialize(s),
             Self::Abandon(value) => (Tag::Abandon, value).serialize(s),
@@ -308,6 +314,8 @@ impl<'de> Visitor<'de> for ActionVisitor {
             }),
             Tag::CreateTrustRule => Action::CreateTrustRule(next(f)?),
             Tag::Session => Action::Session(Box::new(read_session(f)?)),
+            #[cfg(feature = "next-version")]
+            Tag::SkipToken => Action::SkipToken,
             Tag::Expire => Action::Expire,
             Tag::EndHoldOff => Action::EndHoldOff,
             Tag::Abandon => Action::Abandon(next(f)?),

@@ -206,6 +206,9 @@ pub enum Action {
     Conditional(Conditional),
     /// Creates an API key that has a trust rule in place of a secret, or replaces one.
     CreateTrustRule(Box<CreateTrustRule>),
+    /// Leaves the next fencing token unused. Needs cluster version 6, which only tests have.
+    #[cfg(feature = "next-version")]
+    SkipToken,
 }
 
 impl Action {
@@ -247,6 +250,8 @@ impl Action {
             Action::IssueApiKey { .. } => "issue-api-key",
             Action::Conditional(_) => "conditional",
             Action::CreateTrustRule(_) => "create-trust-rule",
+            #[cfg(feature = "next-version")]
+            Action::SkipToken => "skip-token",
         }
     }
 

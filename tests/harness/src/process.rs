@@ -218,7 +218,7 @@ pub fn evermind() -> Command {
     stripped(Command::new(&*EVERMIND))
 }
 
-/// A command for the earlier release in `EVERMIND_PREVIOUS`. Panics if the variable is unset, or
+/// A command for the earlier binary in `EVERMIND_PREVIOUS`. Panics if the variable is unset, or
 /// names the binary under test or a copy of it: such an upgrade could not fail.
 pub fn previous() -> Command {
     static PREVIOUS: LazyLock<OsString> = LazyLock::new(|| {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use evermind_api::{Access, AdminTokens, App, Gateway, Limits, MetricsAccess};
+use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::names::{IdentityId, NodeName};
 use evermind_lock::table::ApplyBudget;
 use evermind_raft::node::{Environment, LogKept, Node, NodeConfig, Timing, Waiting};
@@ -76,8 +77,6 @@ pub struct Machine {
     pub zone: Zone,
     /// The peer addresses at which the node looks for its cluster.
     pub seeds: Vec<String>,
-    /// The version at which the node starts a new cluster.
-    pub first_cluster_version: u8,
     /// The silence after which a learner replaces a voter; `None` disables replacements.
     pub replace_dead_after: Option<Duration>,
     /// True if the node serves Redis clients.
@@ -197,7 +196,7 @@ impl Machine {
                 cache_bytes_max: 32 << 10,
             },
             apply_budget: self.apply_budget,
-            first_cluster_version: self.first_cluster_version,
+            first_cluster_version: CLUSTER_VERSION_MIN,
             connector: Arc::new(Dialer {
                 from: self.id,
                 zone: self.zone,

@@ -196,8 +196,7 @@ pub fn seed(seed: u64, trace: &Trace) -> Report {
         && !layout.has_spare
         && !run.chaos.is_peaceful();
     let is_hostile = run.add_directed_clients(&rng);
-    // The scripted clients expect the newest rules.
-    if !is_hostile && !run.chaos.is_peaceful() {
+    if !run.chaos.is_peaceful() {
         run.upgrade = Upgrade::before(run.trouble_us / 2, &rng.named("upgrade"));
     }
     if seed % 10 == INSPECTED_DIGIT {

@@ -1,49 +1,91 @@
-//! Builds an earlier version, and tests a rolling upgrade from it.
+//! Tests a rolling upgrade: from an earlier version, or to a cluster version that only tests have.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, anyhow};
 
 use crate::process;
 use crate::stages::stage::{Extent, Found};
-use crate::workspace::Workspace;
+use crate::workspace::{NEXT_VERSION, Workspace};
 
-/// The commit of the last release, 0.2.0.
-pub(crate) const RELEASE: &str = "ae42d246f23aa7571d8caeeda1f91e8fcea13819";
+/// The commit of the last published release.
+const RELEASE: Option<&str> = None;
 
-/// Tests the upgrade from the last release.
+/// The operating procedure that needs two binaries.
+const ROLLING_UPGRADE: &str = "procedures::a_rolling_upgrade";
+
+/// Tests the upgrade to the version for tests, and the upgrade from the last release.
 pub(super) fn stage(workspace: &Workspace, _: Extent) -> Result<Found> {
-    run(workspace, RELEASE)?;
-    Ok(Found::Passed(format!("from {}", &RELEASE[..7])))
+    run(workspace, None)?;
+    let Some(release) = RELEASE else {
+        return Ok(Found::Passed(format!("to {NEXT_VERSION}")));
+    };
+    run(workspace, Some(release))?;
+    Ok(Found::Passed(format!("from {}", &release[..7])))
 }
 
 /// Runs the operating procedures and accidents of `tests/scenarios`.
 pub(super) fn scenarios(workspace: &Workspace, _: Extent) -> Result<Found> {
     // The upgrade is a stage of its own, and the membership changes need an optimised server.
-    let filters = ["--skip=upgrade::", "--skip=members::"];
-    run_scenarios(workspace, RELEASE, &filters)?;
+    let filters = [
+        "--skip=upgrade::",
+        "--skip=members::",
+        "--skip",
+        ROLLING_UPGRADE,
+    ];
+    process::run(scenario_tests(workspace, &[], &filters))?;
+    upgrade_to_next_version(workspace, ROLLING_UPGRADE)?;
     Ok(Found::Passed(String::new()))
 }
 
-/// Tests the upgrade from a commit, or from a binary if `from` is the path of a file.
-pub(crate) fn run(workspace: &Workspace, from: &str) -> Result<()> {
-    run_scenarios(workspace, from, &["upgrade::"])
-}
-
-/// Runs the selected scenarios one at a time, with `from` as the earlier version.
-fn run_scenarios(workspace: &Workspace, from: &str, filters: &[&str]) -> Result<()> {
+/// Tests the upgrade from a commit, or from a binary if `from` is the path of a file. Without
+/// `from`, tests the cluster version for tests, and the upgrade to it.
+pub(crate) fn run(workspace: &Workspace, from: Option<&str>) -> Result<()> {
+    let Some(from) = from else {
+        let test = ["test", "--locked", "--features", NEXT_VERSION];
+        for targets in [
+            &["--test", "spec"][..],
+            &["--lib", "--test", "on_disk", "version"],
+        ] {
+            process::run(workspace.cargo(&[&test, targets].concat()))?;
+        }
+        return upgrade_to_next_version(workspace, "upgrade::");
+    };
     let previous = match std::fs::canonicalize(from) {
         Ok(binary) if binary.is_file() => binary,
         _ => build(workspace, from)?,
     };
+    let mut tests = scenario_tests(workspace, &[], &["upgrade::"]);
+    tests.env("EVERMIND_PREVIOUS", previous);
+    process::run(tests)
+}
+
+/// Runs the selected scenarios with the server as it ships as the earlier binary.
+fn upgrade_to_next_version(workspace: &Workspace, filter: &str) -> Result<()> {
+    let build_plain = || process::run(workspace.cargo(&["build", "--locked", "--bin", "evermind"]));
+    let target = workspace.target_dir()?;
+    let previous = target.join("debug/evermind-previous");
+    build_plain()?;
+    std::fs::copy(target.join("debug/evermind"), &previous).context("copying the binary")?;
+    let mut tests = scenario_tests(workspace, &["--features", NEXT_VERSION], &[filter]);
+    tests.env("EVERMIND_PREVIOUS", previous);
+    let tested = process::run(tests);
+    // The tests have replaced the binary. Nobody must run theirs by accident.
+    build_plain().and(tested)
+}
+
+/// Prepares a command that runs the selected scenarios one at a time.
+fn scenario_tests(workspace: &Workspace, flags: &[&str], filters: &[&str]) -> Command {
     let mut command = workspace.cargo(&["test", "--locked", "--test", "scenarios"]);
+    command.args(flags);
     command.args(["--", "--nocapture", "--test-threads=1"]);
-    command.args(filters).env("EVERMIND_PREVIOUS", previous);
-    process::run(command)
+    command.args(filters);
+    command
 }
 
 /// Builds the server of a commit unless it is cached, and returns the path of the binary.
-pub(crate) fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
+fn build(workspace: &Workspace, from: &str) -> Result<PathBuf> {
     let resolve = workspace.program(
         "git",
         &["rev-parse", "--verify", &format!("{from}^{{commit}}")],

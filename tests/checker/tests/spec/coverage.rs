@@ -219,6 +219,8 @@ const WANTED: &[&str] = &[
     "CreateTrustRule Refused LicenceInactive",
     "CreateTrustRule Refused LicenceNotFound",
     "CreateTrustRule Refused LimitReached TrustRules",
+    #[cfg(feature = "next-version")]
+    "Action SkipToken",
     "Repeated",
     "Behind",
 ];

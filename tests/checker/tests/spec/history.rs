@@ -72,7 +72,6 @@ pub(crate) fn histories(mix: Mix) -> impl Strategy<Value = History> {
     };
     let seeds = vec(any::<u64>().no_shrink(), 1..steps_max);
     let upgrade_at = match mix {
-        Mix::Logouts | Mix::Pools | Mix::Values | Mix::TrustRules => Just(Some(0)).boxed(),
         // A pending upgrade would suppress the changes of members.
         Mix::Members => prop::option::of(Just(0)).boxed(),
         _ => prop_oneof![Just(None), Just(Some(0)), (1..steps_max).prop_map(Some)].boxed(),

@@ -7,6 +7,8 @@ mod agreement;
 mod coverage;
 mod history;
 mod key_expiry;
+#[cfg(feature = "next-version")]
+mod next_version;
 mod observer;
 mod request_records;
 mod trust_rules;

@@ -1,6 +1,8 @@
-//! The operator who runs `evermind cluster upgrade`, in a cluster that starts at an older version.
+//! The operator who runs `evermind cluster upgrade`, in the seeds that have an upgrade.
+//!
+//! Only a build with the feature `next-version` has a version to raise the cluster to.
 
-use evermind_lock::cluster_version::CLUSTER_VERSION_MAX;
+use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 use evermind_lock::command::Action;
 use evermind_lock::table::LockTable;
 
@@ -10,6 +12,9 @@ use crate::world::World;
 
 /// A fault can lose the request, so the operator repeats it at this interval.
 const ASK_EVERY_US: u64 = 100_000;
+/// The time for which the operator proposes the action of the new version.
+#[cfg(feature = "next-version")]
+const USES_FOR_US: u64 = 3_000_000;
 
 /// The time from which the operator asks for the newest cluster version.
 pub(super) struct Upgrade {
@@ -17,7 +22,7 @@ pub(super) struct Upgrade {
 }
 
 impl Upgrade {
-    /// An upgrade after the bootstrap, and before the first fault or scripted client.
+    /// An upgrade soon after the bootstrap.
     pub(super) const EARLY: Self = Self { from_us: 1_200_000 };
 
     /// Returns an upgrade that begins at a random time up to `latest_us`.
@@ -30,25 +35,35 @@ impl Upgrade {
     pub(super) fn tick(&self, world: &World) {
         let now_us = world.now_us();
         let is_due = now_us >= self.from_us && now_us.is_multiple_of(ASK_EVERY_US);
-        if is_due
-            && world.layout.first_cluster_version < CLUSTER_VERSION_MAX
-            && world.leader().is_some_and(|id| is_outdated(world, id))
-        {
+        if !is_due || !world.layout.is_upgraded {
+            return;
+        }
+        // The first attempts come before the raise, and must not reach the log.
+        #[cfg(feature = "next-version")]
+        if now_us < self.from_us + USES_FOR_US {
+            drop(world.decide(Action::SkipToken));
+        }
+        let current = world.leader().and_then(|id| version_at(world, id));
+        if current.is_some_and(|current| current < CLUSTER_VERSION_MAX) {
             drop(world.decide(Action::RaiseClusterVersion(CLUSTER_VERSION_MAX)));
         }
     }
 
-    /// Checks that every node of a recovered cluster has the newest cluster version.
+    /// Checks that every node of a recovered cluster has the cluster version of its seed.
     pub(super) fn check_finished(world: &World) -> Result<(), String> {
-        match world.layout.machines().find(|id| is_outdated(world, *id)) {
-            Some(id) => Err(format!("cluster version not raised: node {id}")),
+        let expected = if world.layout.is_upgraded {
+            CLUSTER_VERSION_MAX
+        } else {
+            CLUSTER_VERSION_MIN
+        };
+        let is_wrong = |id: &HostId| version_at(world, *id).is_some_and(|own| own != expected);
+        match world.layout.machines().find(is_wrong) {
+            Some(id) => Err(format!("cluster version is not {expected}: node {id}")),
             None => Ok(()),
         }
     }
 }
 
-fn is_outdated(world: &World, id: HostId) -> bool {
-    world
-        .node(id)
-        .is_some_and(|node| node.read_local(LockTable::cluster_version) < CLUSTER_VERSION_MAX)
+fn version_at(world: &World, id: HostId) -> Option<u8> {
+    Some(world.node(id)?.read_local(LockTable::cluster_version))
 }

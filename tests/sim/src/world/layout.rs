@@ -1,8 +1,6 @@
-//! The number of voters of a simulated cluster, its spare node, and its first cluster version.
+//! The number of voters of a simulated cluster, its spare node, and whether it is upgraded.
 
 use std::time::Duration;
-
-use evermind_lock::cluster_version::{CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN};
 
 use crate::net::HostId;
 use crate::rng::Rng;
@@ -11,7 +9,7 @@ use crate::rng::Rng;
 const FIVE_PER_MILLE: u64 = 150;
 /// Share of seeds with a spare node, in parts per thousand.
 const SPARE_PER_MILLE: u64 = 100;
-/// Share of seeds that start at the previous cluster version, in parts per thousand.
+/// Share of seeds that raise the cluster version, in parts per thousand.
 const UPGRADE_PER_MILLE: u64 = 150;
 
 /// The `--replace-dead-after` of a cluster with a spare node. Many faults last longer.
@@ -24,16 +22,16 @@ pub struct Layout {
     pub voters: u64,
     /// True if one more machine joins as a learner, and replaces a dead voter automatically.
     pub has_spare: bool,
-    /// The version at which the cluster starts.
-    pub first_cluster_version: u8,
+    /// True if the operator raises the cluster version. Every cluster starts at the lowest.
+    pub is_upgraded: bool,
 }
 
 impl Layout {
-    /// Three voters without a spare node, at the newest cluster version.
+    /// Three voters without a spare node, and without an upgrade.
     pub const THREE: Self = Self {
         voters: 3,
         has_spare: false,
-        first_cluster_version: CLUSTER_VERSION_MAX,
+        is_upgraded: false,
     };
 
     /// Generates the layout of a seed.
@@ -41,11 +39,7 @@ impl Layout {
         Self {
             voters: if rng.chance(FIVE_PER_MILLE) { 5 } else { 3 },
             has_spare: rng.chance(SPARE_PER_MILLE),
-            first_cluster_version: if rng.chance(UPGRADE_PER_MILLE) {
-                CLUSTER_VERSION_MIN
-            } else {
-                CLUSTER_VERSION_MAX
-            },
+            is_upgraded: rng.chance(UPGRADE_PER_MILLE),
         }
     }
 

@@ -70,7 +70,6 @@ impl World {
             advertised: id,
             zone: self.zone,
             seeds: self.seeds(),
-            first_cluster_version: self.layout.first_cluster_version,
             replace_dead_after: self.layout.has_spare.then_some(REPLACE_DEAD_AFTER),
             has_redis: self.has_redis,
             net: self.net.clone(),

@@ -192,6 +192,15 @@ async fn a_node_that_replays_the_log_does_not_ask_for_an_upgrade() {
     assert!(matches!(refusal(), NodeError::NotUpgraded));
 }
 
+#[cfg(feature = "next-version")]
+#[tokio::test]
+async fn an_action_of_the_next_version_is_not_proposed_before_the_raise() {
+    let (writer, _queue) = testing::writer();
+    writer.caught_up();
+    let decided = writer.decide(Action::SkipToken).await;
+    assert_eq!(decided, Err(NodeError::NotUpgraded));
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_acquire_that_reports_its_wait_stays_queued_until_it_is_dropped() {
     let (writer, _queue) = testing::writer();

@@ -10,11 +10,12 @@ use evermind_lock::outcome::{
 /// Evaluates to the names of an enum's variants, each after the prefix. Does not compile if a
 /// variant is missing. Variants after a semicolon are named elsewhere.
 macro_rules! names {
-    ($prefix:literal, $enum:ident: $($variant:ident)* $(; $($skipped:ident)*)?) => {{
+    ($prefix:literal, $enum:ident: $($(#[$only:meta])? $variant:ident)* $(; $($skipped:ident)*)?) => {{
         let _exhaustive = |value: &$enum| match value {
-            $($enum::$variant { .. })|* $($(| $enum::$skipped { .. })*)? => {}
+            $($(#[$only])? $enum::$variant { .. } => {})*
+            $($($enum::$skipped { .. } => {})*)?
         };
-        [$(concat!($prefix, " ", stringify!($variant))),*].as_slice()
+        [$($(#[$only])? concat!($prefix, " ", stringify!($variant))),*].as_slice()
     }};
 }
 
@@ -28,7 +29,8 @@ pub fn coverage_names() -> Vec<&'static str> {
             DetachNode EndAudit EndHoldOff EvictWaiter Expire Extend ForceRelease Initialize
             IssueApiKey JoinMember
             KeepSessions LogOut NameMember RaiseClusterVersion Reattach RecordMember Release RemoveMember
-            Resume RevokeLicence RewindDate Session SetLimit UpdateLicence),
+            Resume RevokeLicence RewindDate Session SetLimit UpdateLicence
+            #[cfg(feature = "next-version")] SkipToken),
         names!("outcome", Outcome:
             ApiKeyCreated Audited Compared Done Extended ForceReleased Granted
             GrantedMember LicenceCreated LimitSet
