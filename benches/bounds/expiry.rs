@@ -1,12 +1,13 @@
 //! The most expensive backlogs for an `Expire` entry.
 
-use evermind_lock::command::{Action, Attachment, Lifetime, LockMode};
+use evermind_lock::command::{Action, Attachment, LockMode};
 use evermind_lock::limits::{
     API_KEYS_PER_LICENCE_MAX, CLIENT_SILENCE_MS, EXPIRE_BUDGET, HOLDERS_PER_COPY_UNIT,
     HOLDERS_PER_RESOURCE_MAX,
 };
 
 use crate::locks::{LONG, SHORT};
+use crate::states::Lifetime;
 use crate::states::{NAMES, ONE_PERMIT};
 use crate::world::{MEASURED_MS, SHORT_MS, World, description, key, long_key};
 
@@ -17,7 +18,7 @@ pub(crate) fn expire_leases(w: &mut World) -> Action {
     let tenant = w.tenant();
     for number in 0..2 * UNITS {
         let mut lease = w.request(&tenant, long_key(number));
-        lease.claim.lifetime = Lifetime::Session(w.session(&tenant, SHORT_MS));
+        lease.claim.options.session = Some(w.session(&tenant, SHORT_MS));
         lease.claim.description = description(true);
         w.acquire(lease);
     }
@@ -79,9 +80,9 @@ pub(crate) fn expire_grants_in_full_semaphores(w: &mut World) -> Action {
         let [mut large, mut small] = [(); 2].map(|()| w.request(&tenant, key(number)));
         let limit = ONE_PERMIT.limit().unwrap();
         let permits = limit;
-        large.claim.mode = LockMode::Permits { permits, limit };
+        large.claim.options.mode = LockMode::Permits { permits, limit };
         large.window_ms = SHORT_MS;
-        small.claim.mode = ONE_PERMIT;
+        small.claim.options.mode = ONE_PERMIT;
         w.acquire(large);
         w.acquire(small);
     }

@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{
     Acquire, Action, Attachment, CloseSession, EvictWaiter, Extend, ForceRelease, LeaseChange,
-    Lifetime, LockKeys, LockMode, Release, Resume, SessionCommand, SessionStep, SetLimit,
+    LockKeys, LockMode, Release, Resume, SessionCommand, SessionStep, SetLimit,
 };
 use evermind_lock::limits::{
     CLEANUP_BUDGET, COMMAND_BUDGET, FORCED_RELEASES_MAX, FORCED_RELEASES_PER_IDENTITY_MAX,
@@ -11,6 +11,7 @@ use evermind_lock::limits::{
 };
 use evermind_lock::names::{Key, Reason};
 
+use crate::states::Lifetime;
 use crate::states::{NAMES, ONE_PERMIT, all_ranges, key_set};
 use crate::world::{SHORT_MS, Tenant, World, key, keys, long_key, text};
 
@@ -24,7 +25,7 @@ pub(crate) fn chain(w: &mut World) -> Acquire {
     let sets: Vec<_> = (1..=CLEANUP_BUDGET as usize / 2).map(key_set).collect();
     for number in 1..=sets.len() {
         let mut held = w.request(&tenant, keys([number, number * KEYS_PER_REQUEST_MAX]));
-        held.claim.lifetime = SHORT;
+        held.claim.lease_ms = SHORT_MS;
         w.acquire(held);
     }
     let waits = sets.iter().map(|set| w.request(&tenant, set.clone()));
@@ -52,11 +53,11 @@ pub(crate) fn acquire_in_full_cluster(w: &mut World) -> Action {
 }
 
 pub(crate) fn resume_starts_32_grants(w: &mut World) -> Action {
-    Action::Resume(Resume {
+    Action::Resume(Box::new(Resume {
         acquire: chain(w),
         waited_ms: 1,
         attempts: 1,
-    })
+    }))
 }
 
 /// On each key, the uuid has a heavy wait of an expired licence, in a long queue.
@@ -114,7 +115,7 @@ pub(crate) fn acquire_meets_2048_expired_holders(w: &mut World) -> Action {
         w.holders(&tenant, &long_key(0), 1, Lifetime::Session(session));
     }
     let mut acquire = w.request(&tenant, long_key(0));
-    acquire.claim.mode = ONE_PERMIT;
+    acquire.claim.options.mode = ONE_PERMIT;
     Action::Acquire(acquire)
 }
 
@@ -126,7 +127,7 @@ pub(crate) fn extend_settles_8192_waits(w: &mut World) -> Action {
     w.fill_queues(&tenant, &[key_set(0)]);
     Action::Extend(Extend {
         caller: held.caller,
-        keys: held.claim.keys,
+        keys: held.claim.lock_keys(),
         holder: held.holder,
         change: LeaseChange::Add(1),
         idempotency: Some(w.numbered(0, settled)),
@@ -136,7 +137,7 @@ pub(crate) fn extend_settles_8192_waits(w: &mut World) -> Action {
 pub(crate) fn release(held: Acquire) -> Action {
     Action::Release(Release {
         caller: held.caller,
-        keys: held.claim.keys,
+        keys: held.claim.lock_keys(),
         holder: held.holder,
         after_ms: 0,
         idempotency: None,
@@ -155,7 +156,7 @@ pub(crate) fn release_wakes_readers(w: &mut World) -> Action {
     w.acquire(held.clone());
     let reader = |_| {
         let mut reader = w.request(&tenant, long_key(0));
-        reader.claim.mode = LockMode::Shared;
+        reader.claim.options.mode = LockMode::Shared;
         reader
     };
     let readers: Vec<_> = (0..=2 * COMMAND_BUDGET).map(reader).collect();
@@ -255,8 +256,8 @@ pub(crate) fn limit_ends_10000_waits(w: &mut World) -> Action {
     let wait = |_| {
         let mut wait = w.request(&tenant, long_key(0));
         let (permits, limit) = (2, PERMITS_MAX);
-        wait.claim.mode = LockMode::Permits { permits, limit };
-        wait.claim.lifetime = Lifetime::Session(session);
+        wait.claim.options.mode = LockMode::Permits { permits, limit };
+        wait.claim.options.session = Some(session);
         wait
     };
     let waits: Vec<_> = (0..WAITERS_PER_RESOURCE_MAX).map(wait).collect();

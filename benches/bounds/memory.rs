@@ -1,8 +1,8 @@
 //! The memory of each kind of state in its most wasteful shape, as the growth of the resident set.
 
 use evermind_lock::command::{
-    Acquire, Action, Attachment, Extend, Idempotency, LeaseChange, Lifetime, LockMode, OpId,
-    Release, SessionId, Settled,
+    Acquire, Action, Attachment, Extend, Idempotency, LeaseChange, LockMode, OpId, Release,
+    SessionId, Settled,
 };
 use evermind_lock::conditional::Effect;
 use evermind_lock::limits::{
@@ -12,10 +12,9 @@ use evermind_lock::limits::{
 };
 use evermind_lock::names::{Holder, IdempotencyKey, Key};
 
-use crate::locks::SHORT;
-use crate::states::{NAMES, all_ranges, key_set};
+use crate::states::{Lifetime, NAMES, all_ranges, key_set};
 use crate::values;
-use crate::world::{Tenant, World, again, bytes, description, key, keys, long_key, text};
+use crate::world::{SHORT_MS, Tenant, World, again, bytes, description, key, keys, long_key, text};
 
 pub(crate) struct Shape {
     pub(crate) name: &'static str,
@@ -109,11 +108,11 @@ fn long_lease(w: &mut World, tenant: &Tenant, number: usize) {
 /// The extend has its own copy of the key, which the table must not keep.
 fn extended_lease(w: &mut World, tenant: &Tenant, number: usize) {
     let mut lease = w.request(tenant, long_key(number));
-    lease.claim.lifetime = SHORT;
+    lease.claim.lease_ms = SHORT_MS;
     w.acquire(again(&lease));
     w.must(Action::Extend(Extend {
         caller: lease.caller,
-        keys: lease.claim.keys,
+        keys: lease.claim.lock_keys(),
         holder: lease.holder,
         change: LeaseChange::Add(number as u64 * 7_919 % 1_000_003 + 1),
         idempotency: None,
@@ -124,7 +123,7 @@ fn release(w: &mut World, held: &Acquire) {
     let held = again(held);
     w.must(Action::Release(Release {
         caller: held.caller,
-        keys: held.claim.keys,
+        keys: held.claim.lock_keys(),
         holder: held.holder,
         after_ms: 0,
         idempotency: None,
@@ -135,7 +134,7 @@ fn release(w: &mut World, held: &Acquire) {
 fn abandon(w: &mut World, tenant: &Tenant, wait: &Acquire, operation: OpId) {
     w.must(Action::Abandon(Attachment {
         operation,
-        resource: tenant.resource(wait.claim.keys.first().clone()),
+        resource: tenant.resource(wait.claim.first_key().clone()),
         holder: wait.holder.clone(),
     }));
 }
@@ -144,7 +143,7 @@ fn abandon(w: &mut World, tenant: &Tenant, wait: &Acquire, operation: OpId) {
 /// then settled.
 fn inherit(w: &mut World, tenant: &Tenant, number: usize, lifetime: Lifetime) {
     let [held, mut wait] = [(); 2].map(|()| w.request(tenant, long_key(number)));
-    wait.claim.lifetime = lifetime;
+    lifetime.apply_to(&mut wait.claim);
     w.acquire(held.clone());
     for client in 0..NAMES {
         let mut request = again(&wait);
@@ -170,8 +169,8 @@ fn inherited_session_lock(w: &mut World, tenant: &Tenant, number: usize) {
 fn last_of_many_readers(w: &mut World, tenant: &Tenant, number: usize) {
     let readers = [(); 8].map(|()| {
         let mut reader = w.request(tenant, long_key(number));
-        reader.claim.mode = LockMode::Shared;
-        reader.claim.lifetime = Lifetime::Session(SESSION);
+        reader.claim.options.mode = LockMode::Shared;
+        reader.claim.options.session = Some(SESSION);
         w.acquire(reader.clone());
         reader
     });
@@ -207,7 +206,7 @@ fn replaced_value(w: &mut World, tenant: &Tenant, number: usize) {
 fn abandoned_wait(w: &mut World, tenant: &Tenant, number: usize) {
     long_lease(w, tenant, number);
     let mut wait = w.request(tenant, long_key(number));
-    wait.claim.mode = LockMode::Shared;
+    wait.claim.options.mode = LockMode::Shared;
     let operations = [(); ATTACHMENTS_PER_WAITER_MAX].map(|()| {
         w.acquire(again(&wait));
         w.operation()

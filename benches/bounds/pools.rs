@@ -1,15 +1,21 @@
 //! The most expensive states and inputs of requests for pools.
 
-use evermind_lock::command::{Acquire, Action, LockKeys};
+use evermind_lock::command::{Acquire, Action, Claim, KeySelection, LockKeys};
 use evermind_lock::limits::KEYS_PER_REQUEST_MAX;
 
-use crate::locks::{SHORT, release};
+use crate::locks::release;
 use crate::states::{NAMES, key_set};
-use crate::world::{Tenant, World, description, key};
+use crate::world::{SHORT_MS, Tenant, World, description, key};
 
 pub(crate) fn request(w: &mut World, tenant: &Tenant, members: LockKeys) -> Acquire {
     let mut request = w.request(tenant, members);
-    request.claim.is_pool = true;
+    request.claim.options.keys = request
+        .claim
+        .options
+        .keys
+        .set()
+        .cloned()
+        .map_or(KeySelection::One, KeySelection::AnyOf);
     request
 }
 
@@ -19,7 +25,7 @@ fn crowded_pool(w: &mut World, tenant: &Tenant, expires: bool) -> Acquire {
     let held = [(); KEYS_PER_REQUEST_MAX].map(|()| {
         let mut held = request(w, tenant, key_set(0));
         if expires {
-            held.claim.lifetime = SHORT;
+            held.claim.lease_ms = SHORT_MS;
         }
         w.acquire(held.clone());
         held
@@ -49,7 +55,7 @@ pub(crate) fn pool_as_api_keys_expire(w: &mut World) -> Action {
 pub(crate) fn pool_hands_over_member(w: &mut World) -> Action {
     let tenant = w.tenant();
     let mut held = crowded_pool(w, &tenant, false);
-    held.claim.keys = key(0).into();
+    held.claim = Claim::exclusive(key(0), held.claim.lease_ms);
     release(held)
 }
 

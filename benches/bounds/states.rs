@@ -1,7 +1,7 @@
 //! Expensive parts of a state, from which the cases are built.
 
 use evermind_lock::command::{
-    Acquire, Action, Lifetime, LockKeys, LockMode, NodeId, SessionId, Settled,
+    Acquire, Action, Claim, LockKeys, LockMode, NodeId, SessionId, Settled,
 };
 use evermind_lock::limits::{
     API_KEYS_MAX, ATTACHMENTS_PER_WAITER_MAX, CLIENT_OPERATIONS_MAX, CLIENT_WAITS_MAX,
@@ -30,6 +30,22 @@ pub(crate) fn key_set(number: usize) -> LockKeys {
 pub(crate) fn all_ranges() -> Settled {
     let ranges = (1..=SETTLED_RANGES_MAX as u64).map(|n| (2 * n, 2 * n));
     Settled::new(1, &ranges.collect::<Vec<_>>()).unwrap()
+}
+
+/// The lease or the session of a grant.
+#[derive(Clone, Copy)]
+pub(crate) enum Lifetime {
+    Lease { ms: u64 },
+    Session(SessionId),
+}
+
+impl Lifetime {
+    pub(crate) fn apply_to(self, claim: &mut Claim) {
+        match self {
+            Self::Lease { ms } => claim.lease_ms = ms,
+            Self::Session(id) => claim.options.session = Some(id),
+        }
+    }
 }
 
 impl World {
@@ -97,7 +113,7 @@ impl World {
         session: Option<SessionId>,
     ) -> (Acquire, Acquire) {
         let mut held = self.request(holding, key_set(0));
-        held.claim.lifetime = session.map_or(held.claim.lifetime, Lifetime::Session);
+        held.claim.options.session = session;
         self.acquire(held.clone());
         let waits = [(); 3].map(|()| self.request(waiting, key_set(0)));
         self.full_clients(holding, waits.len() * NAMES);
@@ -158,7 +174,8 @@ impl World {
     pub(crate) fn holders(&mut self, tenant: &Tenant, key: &Key, count: usize, life: Lifetime) {
         for _ in 0..count {
             let mut permit = self.request(tenant, key.clone());
-            (permit.claim.mode, permit.claim.lifetime) = (ONE_PERMIT, life);
+            permit.claim.options.mode = ONE_PERMIT;
+            life.apply_to(&mut permit.claim);
             self.acquire(permit);
         }
     }

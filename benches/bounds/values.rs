@@ -69,7 +69,7 @@ pub(crate) fn put_starts_32_grants(w: &mut World) -> Action {
     let acquire = chain(w);
     Action::Conditional(Conditional {
         caller: acquire.caller,
-        ..put(&w.tenant(), acquire.claim.keys, 0, LEASE_MS_MAX)
+        ..put(&w.tenant(), acquire.claim.lock_keys(), 0, LEASE_MS_MAX)
     })
 }
 

@@ -299,8 +299,9 @@ pub(crate) fn description(is_long: bool) -> Description {
 pub(crate) fn again(acquire: &Acquire) -> Acquire {
     let mut copy = acquire.clone();
     copy.holder = Holder::new(&acquire.holder.text()).unwrap();
-    if let LockKeys::One(key) = &mut copy.claim.keys {
-        *key = Key::new(key.as_str()).unwrap();
-    }
+    let key = Key::new(acquire.claim.first_key().as_str()).unwrap();
+    copy.claim = Claim::exclusive(key, acquire.claim.lease_ms);
+    copy.claim.options = acquire.claim.options.clone();
+    copy.claim.description = acquire.claim.description.clone();
     copy
 }

@@ -90,7 +90,9 @@ pub use model::{
     licence, limits, lineage, lock_event, logout, member, metering, names, outcome, session,
     trust_rule, view,
 };
-pub(crate) use model::{client_operation, ids, job_outcome, pattern, request};
+pub(crate) use model::{
+    client_operation, ids, job_outcome, key_selection, lock_mode, pattern, request,
+};
 
 /// A deliberate use of a forbidden API: clippy fails here if the lints above stop detecting it.
 #[cfg(all(clippy, not(test)))]

@@ -25,7 +25,7 @@ use sessions::Sessions;
 use crate::claim::LockMode;
 use crate::collections::{CowMap, HashKey};
 use crate::ids::{NodeId, SessionId};
-use crate::key_set::{KeySet, LockKeys};
+use crate::key_set::KeySet;
 use crate::lineage::Lineage;
 use crate::lock_event::{AcquireParams, LockChange, LockEvent, LockUse, WaitEnd};
 use crate::names::{Holder, IdentityId, Resource};
@@ -236,9 +236,9 @@ impl State {
         &self,
         resource: &Resource,
         holder: &Holder,
-        keys: &LockKeys,
+        keys: Option<&KeySet>,
     ) -> bool {
-        keys.set().is_some_and(|keys| {
+        keys.is_some_and(|keys| {
             keys.iter().any(|key| {
                 let resource = resource.with_key(key);
                 self.granted_member(&resource, holder).is_some()

@@ -1,7 +1,7 @@
-//! Validates the keys, mode, lifetime and options of an acquire.
+//! Validates the keys, mode, lease and options of an acquire.
 
-use evermind_lock::claim::{Claim, Lifetime, LockMode};
-use evermind_lock::command::{Description, LockKeys};
+use evermind_lock::claim::{Claim, LockMode};
+use evermind_lock::command::{Description, LockKeys, SessionId};
 use evermind_lock::limits::{LEASE_MS_MAX, NO_EXPIRY};
 use evermind_lock::names::Owner;
 use evermind_protocol::{AcquireRequest, Mode, Text};
@@ -19,23 +19,25 @@ type Request<'a> = AcquireRequest<Text<'a>, &'a RawValue>;
 
 pub(super) fn read(request: &Request<'_>) -> Result<Claim, Problem> {
     let keys = keys(request)?;
-    let lifetime = lifetime(request)?;
+    let (lease_ms, session) = lease_or_session(request)?;
     let mode = mode(request)?;
-    check_combination(request, mode, lifetime)?;
+    check_combination(request, mode, lease_ms)?;
     let read_metadata = |sent: &RawValue| metadata::read("metadata", sent.get());
-    Ok(Claim {
-        keys,
-        is_pool: request.any_of.is_some(),
-        is_hold: request.hold,
-        mode,
-        lifetime,
-        max_hold_ms: request.max_hold_ms,
-        lock_delay_ms: request.lock_delay_ms.unwrap_or(0),
-        description: Description {
-            owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,
-            metadata: request.metadata.map(read_metadata).transpose()?,
-        },
-    })
+    let mut claim = if request.any_of.is_some() {
+        Claim::any_of(keys, lease_ms)
+    } else {
+        Claim::exclusive(keys, lease_ms)
+    };
+    claim.options.mode = mode;
+    claim.options.is_hold = request.hold;
+    claim.options.session = session;
+    claim.options.max_hold_ms = request.max_hold_ms;
+    claim.options.lock_delay_ms = request.lock_delay_ms.unwrap_or(0);
+    claim.description = Description {
+        owner: optional_name("owner", request.owner.as_deref(), Owner::new)?,
+        metadata: request.metadata.map(read_metadata).transpose()?,
+    };
+    Ok(claim)
 }
 
 fn keys(request: &Request<'_>) -> Result<LockKeys, Problem> {
@@ -50,14 +52,13 @@ fn keys(request: &Request<'_>) -> Result<LockKeys, Problem> {
     key_set("anyOf", members).map(LockKeys::MultiKey)
 }
 
-fn lifetime(request: &Request<'_>) -> Result<Lifetime, Problem> {
+/// Returns the lease in ms, which is the default with a session, and the session.
+fn lease_or_session(request: &Request<'_>) -> Result<(u64, Option<SessionId>), Problem> {
     let lease_ms = lease::read(request.lease_ms, request.no_expiry)?;
     match (lease_ms, &request.session) {
-        (_, None) => Ok(Lifetime::Lease {
-            ms: lease_ms.unwrap_or(LEASE_MS_DEFAULT),
-        }),
+        (_, None) => Ok((lease_ms.unwrap_or(LEASE_MS_DEFAULT), None)),
         (None, Some(session)) => parse_session(session)
-            .map(Lifetime::Session)
+            .map(|id| (LEASE_MS_DEFAULT, Some(id)))
             .ok_or_else(|| Problem::invalid("session must be a session id (evs_…)")),
         (Some(_), Some(_)) => Err(Problem::invalid(
             "`lease` and `session` cannot be combined, nor can `noExpiry` and `session`: a lock with a session is held until the session expires",
@@ -77,15 +78,10 @@ fn mode(request: &Request<'_>) -> Result<LockMode, Problem> {
 }
 
 /// Rejects conflicting options, such as `permits` without `limit`.
-fn check_combination(
-    request: &Request<'_>,
-    mode: LockMode,
-    lifetime: Lifetime,
-) -> Result<(), Problem> {
+fn check_combination(request: &Request<'_>, mode: LockMode, lease_ms: u64) -> Result<(), Problem> {
     let is_exclusive = mode == LockMode::Exclusive;
     let has_delay = request.lock_delay_ms.is_some_and(|ms| ms > 0);
     let has_session = request.session.is_some();
-    let lease_ms = lifetime.lease_ms();
     let why = if request.any_of.is_some() && (!is_exclusive || request.permits.is_some()) {
         "`anyOf` supports only exclusive locks: omit `mode`, `limit` and `permits`"
     } else if request.keys.is_some() && (!is_exclusive || has_delay) {

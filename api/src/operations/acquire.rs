@@ -155,24 +155,24 @@ pub(crate) async fn acquire<B: Backend>(
 /// Returns the parameters of an acquire for its response. Generates a uuid if it has none.
 fn config(wanted: &AcquireBody) -> Config {
     let claim = &wanted.claim;
-    let lease_ms = claim.lifetime.lease_ms();
-    let has_lease = claim.lifetime.session().is_none();
+    let lease_ms = claim.lease_ms;
+    let has_lease = claim.options.session.is_none();
     Config {
-        key: claim.keys.first().clone(),
-        keys: claim.keys.set().filter(|_| !claim.is_pool).cloned(),
-        any_of: claim.pool().cloned(),
+        key: claim.first_key().clone(),
+        keys: claim.options.keys.all().cloned(),
+        any_of: claim.options.keys.pool().cloned(),
         lease: has_lease.then_some(shown_ms(lease_ms)),
         no_expiry: lease_ms == NO_EXPIRY,
-        hold: claim.is_hold,
+        hold: claim.options.is_hold,
         retry_attempts: wanted.wait.retry_attempts,
         retry_delay: wanted.wait.retry_delay_ms,
         retry_jitter: wanted.wait.retry_jitter_ms,
         uuid: wanted.uuid.clone().unwrap_or_else(new_holder),
         fifo: wanted.fifo,
         owner: claim.description.owner.clone(),
-        share: share_fields(claim.mode),
-        max_hold: claim.max_hold_ms,
-        lock_delay: (claim.lock_delay_ms > 0).then_some(claim.lock_delay_ms),
+        share: share_fields(claim.options.mode),
+        max_hold: claim.options.max_hold_ms,
+        lock_delay: (claim.options.lock_delay_ms > 0).then_some(claim.options.lock_delay_ms),
     }
 }
 
@@ -195,10 +195,14 @@ fn grant<B: Backend>(
         .waits
         .observe(Duration::from_millis(granted.waited_ms));
     let expires_in = granted.expires_in_ms;
-    mutant!(FullLeaseReported: let expires_in = wanted.claim.lifetime.lease_ms());
+    mutant!(FullLeaseReported: let expires_in = wanted.claim.lease_ms);
     config.uuid = granted.holder;
-    let fence_from = fence_from(wanted.claim.mode, granted.fencing_token, terms.as_ref())
-        .filter(|_| wanted.has_mode);
+    let fence_from = fence_from(
+        wanted.claim.options.mode,
+        granted.fencing_token,
+        terms.as_ref(),
+    )
+    .filter(|_| wanted.has_mode);
     // An earlier request with the same uuid may have set other terms than this request asks for.
     if let Some(terms) = terms {
         config.owner = config.owner.and(terms.owner);

@@ -9,9 +9,8 @@ use evermind_lock::key_terms::{KeyTerms, Permission};
 use evermind_lock::limits::{LONG_LEASE_MS_MAX, NO_EXPIRY};
 use evermind_lock::names::{IdentityId, Key, Metadata, Owner, Reason};
 use evermind_lock::outcome::Outcome;
-use evermind_lock::table::LockTable;
 use evermind_protocol::{Code, Hold, HoldRequest};
-use evermind_raft::api::{Consistency, NodeError};
+use evermind_raft::api::Consistency;
 use http::{Request, Response};
 
 use super::audit::{Actor, Record, Sender, quoted};
@@ -88,7 +87,7 @@ fn claim(wanted: &HoldRequest, who: &Principal) -> Result<Claim, Problem> {
         None => NO_EXPIRY,
     };
     let mut claim = Claim::exclusive(key, lease_ms);
-    claim.is_hold = true;
+    claim.options.is_hold = true;
     claim.description.owner = Some(Owner::new(&owner).map_err(invalid("owner"))?);
     claim.description.metadata = Some(Metadata::new(&metadata).map_err(invalid("reason"))?);
     Ok(claim)
@@ -142,7 +141,7 @@ async fn acquire<B: Backend>(
     caller: KeyId,
     claim: Claim,
 ) -> Result<Response<Body>, Problem> {
-    let key = claim.keys.first().to_string();
+    let key = claim.first_key().to_string();
     let acquire = Acquire {
         caller,
         claim,

@@ -139,7 +139,7 @@ async fn a_full_batch_is_answered_in_order_and_its_grants_are_kept() {
     assert_eq!(results.len(), 256);
     for (n, (result, command)) in results.iter().zip(server.fake.acquires()).enumerate() {
         assert_eq!(result["body"]["config"]["key"], n.to_string());
-        assert_eq!(command.claim.keys.first().as_str(), n.to_string());
+        assert_eq!(command.claim.first_key().as_str(), n.to_string());
     }
     let ends = server.fake.ends();
     assert_eq!((ends.delivered, ends.abandoned), (256, 0));

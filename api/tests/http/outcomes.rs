@@ -51,7 +51,7 @@ async fn granted() {
     let request = &server.fake.acquires()[0];
     assert_eq!(
         (
-            request.claim.lifetime.lease_ms(),
+            request.claim.lease_ms,
             request.retry_attempts,
             request.window_ms
         ),

@@ -1,7 +1,7 @@
 //! `/v1/sessions`, and acquires that belong to a session.
 
 use evermind_lock::command::{
-    Acquire, Action, Claim, Description, Lifetime, SessionCommand, SessionId, SessionStep,
+    Acquire, Action, Claim, Description, SessionCommand, SessionId, SessionStep,
 };
 use evermind_lock::names::{Holder, Key, Owner};
 use evermind_lock::outcome::Refusal;
@@ -276,7 +276,7 @@ async fn a_deadlock_is_shown_only_to_those_who_may_read_all_its_locks() {
     }
     for (number, key) in [(1, "in/a"), (2, "out"), (1, "out"), (2, "in/a")] {
         let mut claim = Claim::exclusive(Key::new(key).unwrap(), 5_000);
-        claim.lifetime = Lifetime::Session(SessionId([number; 16]));
+        claim.options.session = Some(SessionId([number; 16]));
         server.fake.apply(Action::Acquire(Acquire {
             caller: ACME,
             claim,

@@ -35,8 +35,9 @@ async fn a_request_selects_a_lock_mode() {
         ]
     );
     let shares = server.fake.commands();
+    assert!(shares[0].contains("lease_ms: 1000,"), "{shares:?}");
     for (seen, share) in shares.iter().zip([
-        "Exclusive, lifetime: Lease { ms: 1000 }, max_hold_ms: Some(2000), lock_delay_ms: 3000",
+        "Exclusive, max_hold_ms: Some(2000), lock_delay_ms: 3000",
         "Shared",
         "Permits { permits: 1, limit: 10 }",
         "Permits { permits: 3, limit: 10 }",

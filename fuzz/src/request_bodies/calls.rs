@@ -21,9 +21,9 @@ pub(super) fn check_listing(listing: &Listing) {
 pub(super) fn check_limits(action: &Action) {
     match action {
         Action::Acquire(request) => {
-            names(request.claim.keys.first(), &request.holder.text());
+            names(request.claim.first_key(), &request.holder.text());
             idempotent(request.idempotency.as_ref());
-            assert!(is_lease(request.claim.lifetime.lease_ms()));
+            assert!(is_lease(request.claim.lease_ms));
             assert!(request.retry_attempts <= 1000);
             assert!(request.window_ms <= 600_000);
         }
@@ -62,11 +62,11 @@ pub(super) fn check_against(action: &Action, values: &BTreeMap<&'static str, Val
     let flag = |name: &str| values.get(name) == Some(&Value::Flag(true));
     match action {
         Action::Acquire(request) => {
-            assert_eq!(Some(request.claim.keys.first().as_str()), text("key"));
+            assert_eq!(Some(request.claim.first_key().as_str()), text("key"));
             // The server generates a uuid if there is none.
             let uuid = request.holder.text();
             assert_eq!(&*uuid, text("uuid").unwrap_or(&uuid));
-            assert_eq!(request.claim.lifetime.lease_ms(), number("lease", 10_000));
+            assert_eq!(request.claim.lease_ms, number("lease", 10_000));
             let attempts = number("retryAttempts", 10);
             assert_eq!(u64::from(request.retry_attempts), attempts);
             let delay = number("retryDelay", 500);

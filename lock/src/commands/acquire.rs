@@ -31,18 +31,19 @@ pub(super) fn run(
 
     // 1. Authenticate and deduplicate. Expired leases and waits are removed first: the outcome must
     //    not depend on whether an earlier entry has removed them.
-    for key in acquire.claim.keys.as_slice() {
+    for key in acquire.claim.keys() {
         t.expire_due(acquire.caller, key, &acquire.holder);
     }
-    let caller = authorize(t, acquire.caller, &acquire.claim.keys)?;
+    let key = acquire.claim.first_key();
+    let caller = authorize(t, acquire.caller, key, acquire.claim.options.keys.set())?;
     if acquire.claim.is_lasting() && !caller.may_hold {
         return Err(Refusal::Forbidden(Missing::Hold));
     }
     let resource = Resource {
         identity: caller.identity.clone(),
-        key: acquire.claim.keys.first().clone(),
+        key: key.clone(),
     };
-    if acquire.claim.mode != LockMode::Exclusive {
+    if acquire.claim.options.mode != LockMode::Exclusive {
         t.expire_due_sharers(&resource);
     }
     let lookup = look_up_current(t, &caller, acquire)?;
@@ -75,7 +76,7 @@ pub(super) fn run(
     };
 
     // 2. Acquire or wait.
-    acquire.claim.mode = t.with_pinned_limit(&resource, acquire.claim.mode);
+    acquire.claim.options.mode = t.with_pinned_limit(&resource, acquire.claim.options.mode);
     bill.paid = bill.paid.max(slot.as_ref().map_or(0, |slot| slot.credit));
     let name = slot.as_ref().map(RequestSlot::name);
     let request = Request {
@@ -154,11 +155,8 @@ fn prepare(t: &mut Transition<'_>, resource: &Resource, acquire: &Acquire) -> Re
         t.expire_due_wait_of(resource, &acquire.holder);
     }
     // With several keys, even the uuid's own expired claims may be left.
-    acquire
-        .claim
-        .keys
-        .set()
-        .map_or(Ok(()), |_| t.check_cleanup())
+    let keys = acquire.claim.options.keys.set();
+    keys.map_or(Ok(()), |_| t.check_cleanup())
 }
 
 /// Returns the existing grant to a client that already holds the lock. Charges the quota once.
@@ -241,7 +239,7 @@ fn wait(
 #[inline]
 fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Refusal> {
     let claim = &request.acquire.claim;
-    let admitted = if let Some(id) = claim.lifetime.session() {
+    let admitted = if let Some(id) = claim.options.session {
         let session = state
             .sessions
             .usable(id, &request.resource.identity, state.now_ms)?;
@@ -250,7 +248,7 @@ fn admit(state: &State, request: &Request<'_>) -> Result<(u64, Description), Ref
         }
         (session.ttl_ms, claim.description.or(&session.description))
     } else {
-        (claim.lifetime.lease_ms(), claim.description.clone())
+        (claim.lease_ms, claim.description.clone())
     };
     state.accounts.check_quota(request.bill, state.wall_ms)?;
     Ok(admitted)

@@ -78,5 +78,5 @@ fn renew(waiter: &mut Waiter, acquire: &Acquire, now_ms: u64) {
     waiter.polled = waiter.polls(now_ms);
     waiter.window_ms = (now_ms - waiter.joined_ms) + acquire.window_ms;
     waiter.retry_attempts = acquire.retry_attempts;
-    waiter.lease_ms = acquire.claim.lifetime.lease_ms();
+    waiter.lease_ms = acquire.claim.lease_ms;
 }

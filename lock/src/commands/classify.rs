@@ -32,7 +32,7 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
         let (lock, grant) = state.held_by(&member, holder)?;
         return already_holds(state, request, lock, grant);
     }
-    if state.has_other_keys(resource, holder, &claim.keys) {
+    if state.has_other_keys(resource, holder, claim.options.keys.set()) {
         return Err(Refusal::UuidInUse);
     }
     let lock = state.locks.get(resource);
@@ -44,26 +44,27 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
     }
     if let Some(waiter) = lock.and_then(|lock| lock.queue.of(holder)) {
         let options = waiter.options();
-        let is_same = (options.mode, options.lock_delay_ms) == (claim.mode, claim.lock_delay_ms)
-            && options.has_scope_of(claim);
+        let is_same = (options.mode, options.lock_delay_ms)
+            == (claim.options.mode, claim.options.lock_delay_ms)
+            && options.has_scope_of(&claim.options);
         return is_same
             .then_some(Case::AlreadyWaits)
             .ok_or(Refusal::UuidInUse);
     }
-    if let LockMode::Permits { permits, limit } = claim.mode
+    if let LockMode::Permits { permits, limit } = claim.options.mode
         && permits > limit
     {
         let attempts = request.progress.attempts;
         return Err(Refusal::LimitMismatch { limit, attempts });
     }
-    let (mut is_free, mut queue_len) = availability(lock, claim.mode)?;
-    for other in resource.others(claim.keys.set()) {
-        let (is_this_free, len) = availability(state.locks.get(&other), claim.mode)?;
+    let (mut is_free, mut queue_len) = availability(lock, claim.options.mode)?;
+    for other in resource.others(claim.options.keys.set()) {
+        let (is_this_free, len) = availability(state.locks.get(&other), claim.options.mode)?;
         crate::mutant!(HalfOfSeveral: let is_this_free = true);
         is_free &= is_this_free;
         queue_len = queue_len.max(len);
     }
-    let free = if claim.is_pool {
+    let free = if claim.options.keys.pool().is_some() {
         free_member(state, request)
     } else {
         is_free.then_some(Case::Free)
@@ -73,7 +74,7 @@ pub(super) fn classify(state: &State, request: &Request<'_>) -> Result<Case, Ref
 
 fn free_member(state: &State, request: &Request<'_>) -> Option<Case> {
     let locks = &state.locks;
-    let pool = request.acquire.claim.pool()?;
+    let pool = request.acquire.claim.options.keys.pool()?;
     locks
         .choose_member(&request.resource, pool, locks.next_ticket())
         .map(Case::FreeMember)
@@ -87,9 +88,11 @@ fn already_holds(
 ) -> Result<Case, Refusal> {
     let claim = &request.acquire.claim;
     let held = lock.grants.options_of(grant.fencing_token);
-    let downgrades = match (held.mode, claim.mode) {
-        _ if !held.has_scope_of(claim) => return Err(Refusal::UuidInUse),
-        (current, wanted) if current == wanted && held.lock_delay_ms == claim.lock_delay_ms => {
+    let downgrades = match (held.mode, claim.options.mode) {
+        _ if !held.has_scope_of(&claim.options) => return Err(Refusal::UuidInUse),
+        (current, wanted)
+            if current == wanted && held.lock_delay_ms == claim.options.lock_delay_ms =>
+        {
             false
         }
         // A downgraded grant has kept its lock delay, which no shared request can name.

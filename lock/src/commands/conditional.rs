@@ -25,7 +25,7 @@ pub(super) fn run(
     action: &Conditional,
 ) -> Result<Outcome, Refusal> {
     // 1. Remove what has expired: the outcome must not depend on whether an earlier entry has.
-    let caller = &authorize(t, action.caller, &action.keys)?;
+    let caller = &authorize(t, action.caller, action.keys.first(), action.keys.set())?;
     let lead = Resource {
         identity: caller.identity.clone(),
         key: action.keys.first().clone(),

@@ -88,7 +88,7 @@ pub(super) fn set_lease(
     left_ms: u64,
 ) {
     let now_ms = t.now_ms();
-    let keys = options.keys.as_ref();
+    let keys = options.keys.all();
     t.state
         .locks
         .extend(resource, holder, now_ms.saturating_add(left_ms), now_ms);

@@ -43,7 +43,7 @@ pub(super) fn release(t: &mut Transition<'_>, force: ForceRelease) -> Result<Out
     if !options.is_hold && !grant.is_long() {
         check_force(permission)?;
     }
-    let (holder, keys) = (grant.holder.clone(), options.keys.as_ref());
+    let (holder, keys) = (grant.holder.clone(), options.keys.all());
     caller.map_or(Ok(()), |caller| caller.check_keys(keys))?;
     let description = t.state.descriptions.get(&resource.lead(keys), &holder);
     let owner = description.and_then(|Description { owner, .. }| owner.clone());

@@ -2,9 +2,9 @@
 
 use crate::command::Idempotency;
 use crate::ids::KeyId;
-use crate::key_set::LockKeys;
+use crate::key_set::{KeySet, LockKeys};
 use crate::key_terms::Permission;
-use crate::names::{Holder, Resource};
+use crate::names::{Holder, Key, Resource};
 use crate::outcome::{Outcome, Refusal};
 use crate::request::OperationKind;
 use crate::state::State;
@@ -12,17 +12,18 @@ use crate::state::accounts::Caller;
 use crate::state::dedup::record::{Answer, Lookup};
 use crate::transition::Transition;
 
-/// Authenticates the caller, and checks that its API key may use all of `keys`.
+/// Authenticates the caller, and checks that its API key may use the key `first`, or all of `set`.
 #[inline]
 pub(super) fn authorize(
     t: &mut Transition<'_>,
     caller: KeyId,
-    keys: &LockKeys,
+    first: &Key,
+    set: Option<&KeySet>,
 ) -> Result<Caller, Refusal> {
     let accounts = &mut t.state.accounts;
     let wall_ms = t.state.wall_ms;
-    let caller = accounts.caller(caller, Permission::Acquire, Some(keys.first()), wall_ms)?;
-    caller.check_keys(keys.set())?;
+    let caller = accounts.caller(caller, Permission::Acquire, Some(first), wall_ms)?;
+    caller.check_keys(set)?;
     Ok(caller)
 }
 
@@ -88,7 +89,7 @@ pub(super) fn run_once(
 ) -> Result<Outcome, Refusal> {
     let key = request.keys.first();
     t.expire_due(request.caller, key, request.holder);
-    let caller = authorize(t, request.caller, request.keys)?;
+    let caller = authorize(t, request.caller, key, request.keys.set())?;
     let identity = caller.identity.clone();
     let key = key.clone();
     let mut resource = Resource { identity, key };
@@ -107,7 +108,7 @@ pub(super) fn run_once(
     let lookup = look_up(t, &caller, request.kind, claim, idempotency)?;
     let run = |t: &mut Transition<'_>| {
         if t.state
-            .has_other_keys(&resource, request.holder, request.keys)
+            .has_other_keys(&resource, request.holder, request.keys.set())
         {
             return Err(Refusal::NotOwner);
         }

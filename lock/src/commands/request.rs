@@ -51,7 +51,7 @@ impl Request<'_> {
             detached: Vec::new().into(),
             ticket_expires_ms: None,
             names: self.name.iter().cloned().collect(),
-            options: claim.has_options().then(|| Box::new(claim.options())),
+            options: claim.has_options().then(|| Box::new(claim.options.clone())),
         }
     }
 
@@ -65,7 +65,7 @@ impl Request<'_> {
         } else {
             HeldReason::NoWait
         };
-        let keys = self.acquire.claim.keys.set();
+        let keys = self.acquire.claim.options.keys.set();
         t.lock_held(&self.resource, keys, reason, attempts)
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::next;
 use super::options::Options;
-use crate::claim::{Claim, ClaimOptions, Lifetime};
+use crate::claim::{Claim, ClaimOptions};
 use crate::cluster_version::{CLUSTER_VERSION_5, ClusterVersion};
 use crate::command::{
     Acquire, Action, Conditional, Extend, Initialize, LeaseChange, Release, Resume,
@@ -83,9 +83,15 @@ impl Action {
     /// Returns the lowest cluster version whose log may contain this action.
     pub fn cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::Acquire(acquire) | Self::Resume(Resume { acquire, .. }) => acquire
+            Self::Acquire(acquire) => acquire
                 .claim
-                .options()
+                .options
+                .list_version()
+                .unwrap_or(CLUSTER_VERSION_5),
+            Self::Resume(resume) => resume
+                .acquire
+                .claim
+                .options
                 .list_version()
                 .unwrap_or(CLUSTER_VERSION_5),
             Self::Extend(extend) => extend.list_version().unwrap_or(CLUSTER_VERSION_5),
@@ -230,12 +236,12 @@ fn write_acquire<S: Serializer>(
     if claim.is_plain() {
         fields.serialize_element(&plain)?;
     } else {
-        fields.serialize_element(&(with_options, &claim.description, claim.options()))?;
+        fields.serialize_element(&(with_options, &claim.description, &claim.options))?;
     }
     fields.serialize_element(&acquire.caller)?;
-    fields.serialize_element(claim.keys.first())?;
+    fields.serialize_element(claim.first_key())?;
     fields.serialize_element(&acquire.holder)?;
-    fields.serialize_element(&claim.lifetime.lease_ms())?;
+    fields.serialize_element(&claim.lease_ms)?;
     fields.serialize_element(&acquire.retry_attempts)?;
     fields.serialize_element(&acquire.window_ms)?;
     fields.serialize_element(&acquire.fifo)?;
@@ -282,14 +288,14 @@ impl<'de> Visitor<'de> for ActionVisitor {
         Ok(match tag {
             Tag::Acquire => Action::Acquire(read_plain_acquire(f)?),
             Tag::AcquireAs => Action::Acquire(read_acquire(f)?),
-            Tag::Resume | Tag::ResumeAs => Action::Resume(Resume {
+            Tag::Resume | Tag::ResumeAs => Action::Resume(Box::new(Resume {
                 acquire: match tag {
                     Tag::Resume => read_plain_acquire(f)?,
                     _ => read_acquire(f)?,
                 },
                 waited_ms: next(f)?,
                 attempts: next(f)?,
-            }),
+            })),
             Tag::Extend => Action::Extend(read_extend(None, f)?),
             Tag::ExtendSeveral => Action::Extend(read_extend(Some(next(f)?), f)?),
             Tag::ExtendWithList => Action::Extend(read_list(read_extend(None, f)?, f)?),
@@ -420,23 +426,10 @@ fn read_acquire<'de, A: SeqAccess<'de>>(f: &mut A) -> Result<Acquire, A::Error> 
     if options.value.is_some() {
         return Err(Error::custom("an acquire cannot have a value"));
     }
-    let plain = read_plain_acquire(f)?;
-    let claim = Claim {
-        is_pool: options.pool.is_some(),
-        is_hold: options.is_hold,
-        keys: options
-            .keys
-            .or(options.pool)
-            .map_or(plain.claim.keys, LockKeys::MultiKey),
-        mode: options.mode,
-        lifetime: options
-            .session
-            .map_or(plain.claim.lifetime, Lifetime::Session),
-        max_hold_ms: options.max_hold_ms,
-        lock_delay_ms: options.lock_delay_ms,
-        description,
-    };
-    Ok(Acquire { claim, ..plain })
+    let mut acquire = read_plain_acquire(f)?;
+    acquire.claim.options = options;
+    acquire.claim.description = description;
+    Ok(acquire)
 }
 
 #[inline]

@@ -138,7 +138,7 @@ impl Lock {
 #[allow(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
-    use crate::claim::LockMode;
+    use crate::claim::{KeySelection, LockMode};
     use crate::ids::{ClientId, KeyId, LicenceId, OpId, SessionId};
     use crate::key_set::KeySet;
     use crate::limits::{
@@ -208,8 +208,7 @@ mod tests {
             max_hold_ms: Some(many),
             lock_delay_ms: many,
             session: Some(SessionId([0xff; 16])),
-            keys: Some(keys),
-            pool: None,
+            keys: KeySelection::All(keys),
             is_hold: true,
             // Only an exclusive grant has one.
             value: None,

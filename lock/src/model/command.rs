@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use crate::audit::AuditEntry;
-pub use crate::claim::{Claim, Lifetime, LockMode};
+pub use crate::claim::{Claim, ClaimOptions, KeySelection, LockMode};
 pub use crate::client_operation::{ClientOperation, Settled};
 use crate::cluster_version::ClusterVersion;
 pub use crate::conditional::Conditional;
@@ -131,7 +131,7 @@ pub enum Action {
     },
     /// Puts an acquire back at the tail of the queue. Used when the acquire's queue entry expired
     /// while the node that serves the request was unreachable.
-    Resume(Resume),
+    Resume(Box<Resume>),
     /// Sets a member's desired role. The leader then changes the Raft membership.
     ChangeMember(ChangeMember),
     /// Removes a member that is marked as leaving and no longer receives the Raft log. The member's
@@ -258,7 +258,8 @@ impl Action {
     /// Returns the acquire of an `Acquire` or `Resume` action.
     pub fn as_acquire(&self) -> Option<&Acquire> {
         match self {
-            Action::Acquire(acquire) | Action::Resume(Resume { acquire, .. }) => Some(acquire),
+            Action::Acquire(acquire) => Some(acquire),
+            Action::Resume(resume) => Some(&resume.acquire),
             _ => None,
         }
     }

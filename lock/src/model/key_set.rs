@@ -1,9 +1,9 @@
 //! The keys of one request.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use triomphe::ThinArc;
 
 use crate::limits::{KEY_SET_BYTES_MAX, KEYS_PER_REQUEST_MAX};
 use crate::names::{Key, NameError, Resource};
@@ -46,7 +46,7 @@ impl LockKeys {
     pub fn as_slice(&self) -> &[Key] {
         match self {
             Self::One(key) => std::slice::from_ref(key),
-            Self::MultiKey(set) => &set.0,
+            Self::MultiKey(set) => set.as_slice(),
         }
     }
 
@@ -81,7 +81,7 @@ impl Resource {
         keys: Option<&'a KeySet>,
     ) -> impl Iterator<Item = Cow<'a, Self>> {
         let mut only = keys.is_none().then_some(self);
-        let mut all = keys.map_or(&[][..], |keys| &keys.0).iter();
+        let mut all = keys.map_or(&[][..], KeySet::as_slice).iter();
         std::iter::from_fn(move || match only.take() {
             Some(only) => Some(Cow::Borrowed(only)),
             None => all.next().map(|key| Cow::Owned(self.with_key(key))),
@@ -91,7 +91,7 @@ impl Resource {
     /// Returns the locks of a multi-key request except `self`, which must be the first.
     #[inline]
     pub(crate) fn others<'a>(&'a self, keys: Option<&'a KeySet>) -> impl Iterator<Item = Self> {
-        let others = keys.map_or(&[][..], |keys| &keys.0[1..]);
+        let others = keys.map_or(&[][..], |keys| &keys.as_slice()[1..]);
         others.iter().map(|key| self.with_key(key))
     }
 
@@ -115,10 +115,16 @@ impl Resource {
 }
 
 /// The keys of a multi-key request, in byte order: 2 to [`KEYS_PER_REQUEST_MAX`] distinct keys of
-/// at most [`KEY_SET_BYTES_MAX`] bytes in total. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// at most [`KEY_SET_BYTES_MAX`] bytes in total. Cheap to clone, and one word in size.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Key>", into = "Vec<Key>")]
-pub struct KeySet(Arc<[Key]>);
+pub struct KeySet(ThinArc<(), Key>);
+
+impl std::fmt::Debug for KeySet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("KeySet").field(&self.as_slice()).finish()
+    }
+}
 
 impl TryFrom<Vec<Key>> for KeySet {
     type Error = NameError;
@@ -131,7 +137,7 @@ impl TryFrom<Vec<Key>> for KeySet {
             && bytes <= KEY_SET_BYTES_MAX
             && !is_repeated
         {
-            Ok(Self(keys.into()))
+            Ok(Self(ThinArc::from_header_and_iter((), keys.into_iter())))
         } else {
             Err(NameError::KeySet)
         }
@@ -140,23 +146,27 @@ impl TryFrom<Vec<Key>> for KeySet {
 
 impl From<KeySet> for Vec<Key> {
     fn from(keys: KeySet) -> Self {
-        keys.0.to_vec()
+        keys.as_slice().to_vec()
     }
 }
 
 impl KeySet {
     /// Returns the keys, in byte order.
     pub fn iter(&self) -> impl Iterator<Item = &Key> {
-        self.0.iter()
+        self.as_slice().iter()
+    }
+
+    pub(crate) fn as_slice(&self) -> &[Key] {
+        &self.0.slice
     }
 
     pub(crate) fn contains(&self, key: &Key) -> bool {
-        self.0.binary_search(key).is_ok()
+        self.as_slice().binary_search(key).is_ok()
     }
 
     /// Returns the first key in byte order, under which a multi-key grant or wait is indexed.
     pub fn first(&self) -> &Key {
-        &self.0[0]
+        &self.as_slice()[0]
     }
 
     /// Returns `true` if the key of `resource` is the first key of this set, in byte order.
@@ -167,7 +177,8 @@ impl KeySet {
 
     /// Returns the number of keys.
     pub fn count(&self) -> u32 {
-        u32::try_from(self.0.len()).expect("a key set has at most KEYS_PER_REQUEST_MAX keys")
+        u32::try_from(self.as_slice().len())
+            .expect("a key set has at most KEYS_PER_REQUEST_MAX keys")
     }
 }
 

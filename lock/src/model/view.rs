@@ -1,6 +1,6 @@
 //! Locks as clients see them.
 
-use crate::claim::LockMode;
+use crate::claim::{KeySelection, LockMode};
 use crate::description::Description;
 use crate::ids::KeyId;
 use crate::key_set::KeySet;
@@ -54,7 +54,7 @@ impl PageSize {
     }
 }
 
-/// A held lock. An expired lock appears held until its [`crate::claim::Claim::lock_delay_ms`] has
+/// A held lock. An expired lock appears held until its [`crate::claim::ClaimOptions::lock_delay_ms`] has
 /// elapsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
@@ -88,10 +88,8 @@ pub struct GrantView {
     pub description: Description,
     /// The lock mode.
     pub mode: LockMode,
-    /// All keys of a multi-key request; `None` for a single key.
-    pub keys: Option<KeySet>,
-    /// All members, if the request was for a pool.
-    pub pool: Option<KeySet>,
+    /// The keys that the request selected.
+    pub keys: KeySelection,
     /// The time since the grant, in ms; `None` during a lock delay.
     pub held_ms: Option<u64>,
     /// The API key that acquired the lock; `None` during a lock delay.
@@ -99,7 +97,7 @@ pub struct GrantView {
     /// True if the holder has released the lock with a delay. The lock becomes free after
     /// `expires_in_ms`.
     pub is_released: bool,
-    /// True for a hold: see [`crate::claim::Claim::is_hold`].
+    /// True for a hold: see [`crate::claim::ClaimOptions::is_hold`].
     pub is_hold: bool,
 }
 
@@ -116,10 +114,8 @@ pub struct WaiterView {
     pub fifo: bool,
     /// The lock mode.
     pub mode: LockMode,
-    /// All keys of a multi-key request; `None` for a single key.
-    pub keys: Option<KeySet>,
-    /// All members, if the request was for a pool.
-    pub pool: Option<KeySet>,
+    /// The keys that the request selected.
+    pub keys: KeySelection,
     /// True if the waiter's client is connected. A disconnected waiter is skipped, and soon
     /// removed.
     pub connected: bool,

@@ -19,7 +19,7 @@ impl LockTable {
         outcome: &Outcome,
     ) -> Option<Box<AcquireDetails>> {
         let mut details = AcquireDetails::default();
-        let mut locks = resource.each(claim.keys.set());
+        let mut locks = resource.each(claim.options.keys.set());
         match outcome {
             Outcome::Granted(granted) if shows_terms(claim, granted) => {
                 details.terms = self.grant_terms(resource, granted.fencing_token);
@@ -47,7 +47,7 @@ impl LockTable {
             Outcome::Refused(_) => {}
             _ => return None,
         }
-        if claim.mode.limit().is_some() {
+        if claim.options.mode.limit().is_some() {
             details.pinned_limit = self.state.pinned_limit(resource);
         }
         Some(Box::new(details))
@@ -89,5 +89,7 @@ impl LockTable {
 /// Returns `true` if the response shows a term that only the table has: the fencing token of a
 /// group of readers, a semaphore's limit, the owner label, or the order of a wait.
 fn shows_terms(claim: &Claim, granted: &Granted) -> bool {
-    claim.mode != LockMode::Exclusive || claim.description.owner.is_some() || granted.waited_ms > 0
+    claim.options.mode != LockMode::Exclusive
+        || claim.description.owner.is_some()
+        || granted.waited_ms > 0
 }

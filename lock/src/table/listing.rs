@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::ops::Bound;
 
 use super::Frozen;
-use crate::claim::LockMode;
+use crate::claim::{KeySelection, LockMode};
 use crate::description::{ClaimId, Description};
 use crate::limits::LEASE_MS_MAX;
 use crate::names::{Holder, IdentityId, Key, Resource};
@@ -29,8 +29,7 @@ pub(super) fn view(
         fifo: grant.fifo,
         description: describe(&grant.holder).unwrap_or_default(),
         mode: lock.grants.options_of(grant.fencing_token).mode,
-        keys: lock.grants.keys().cloned(),
-        pool: lock.grants.pool().cloned(),
+        keys: lock.grants.options_of(grant.fencing_token).keys.clone(),
         held_ms: grant.origin.map(|origin| origin.held_ms(now_ms)),
         api_key: grant.origin.map(Origin::api_key),
         is_released: grant.holder.is_released(),
@@ -53,8 +52,7 @@ pub(super) fn view(
             fifo: false,
             description: Description::default(),
             mode: LockMode::Exclusive,
-            keys: None,
-            pool: None,
+            keys: KeySelection::One,
             held_ms: None,
             api_key: None,
             is_released: false,
@@ -159,11 +157,7 @@ impl Frozen {
                 break;
             }
             for grant in &view.grants {
-                let keys = grant
-                    .keys
-                    .as_ref()
-                    .or(grant.pool.as_ref())
-                    .filter(|_| size.shows_keys);
+                let keys = grant.keys.set().filter(|_| size.shows_keys);
                 bytes += view.key.as_str().len() + shown_bytes(&grant.description, keys);
             }
             page.locks.push(view);

@@ -217,10 +217,7 @@ impl LockTable {
             && bytes < PAGE_BYTES
             && let Some(waiter) = waiting.next().map(view)
         {
-            bytes += shown_bytes(
-                &waiter.description,
-                waiter.keys.as_ref().or(waiter.pool.as_ref()),
-            );
+            bytes += shown_bytes(&waiter.description, waiter.keys.set());
             waiters.push(waiter);
         }
         let last = waiters.last().map(|waiter| waiter.ticket);
@@ -254,8 +251,7 @@ impl LockTable {
             waited_ms: self.now_ms().saturating_sub(waiter.joined_ms),
             fifo: waiter.fifo,
             mode: waiter.mode(),
-            keys: waiter.granted_keys().cloned(),
-            pool: waiter.pool().cloned(),
+            keys: waiter.options().keys.clone(),
             connected: !waiter.attached.is_empty(),
         }
     }

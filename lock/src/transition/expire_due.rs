@@ -47,11 +47,11 @@ impl Transition<'_> {
     pub(crate) fn check_queues(&self, lead: &Resource, claim: &Claim) -> Result<(), Refusal> {
         let is_blocked = |resource: &Resource| {
             let lock = self.state.locks.get(resource);
-            let lock = lock.filter(|lock| lock.grants.admits(claim.mode));
+            let lock = lock.filter(|lock| lock.grants.admits(claim.options.mode));
             let first = lock.and_then(|lock| lock.queue.first_attached());
             first.is_some_and(|ticket| self.is_overdue(resource, ticket))
         };
-        if lead.each(claim.keys.set()).any(|r| is_blocked(&r)) {
+        if lead.each(claim.options.keys.set()).any(|r| is_blocked(&r)) {
             return Err(Refusal::LimitReached(Limit::Cleanup));
         }
         Ok(())

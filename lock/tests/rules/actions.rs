@@ -3,9 +3,9 @@
 use evermind_lock::audit::AuditEntry;
 use evermind_lock::command::{
     Acquire, Action, AuditId, ChangeMember, Claim, CloseSession, CreateLicence, Description,
-    EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId, Lifetime,
-    LockKeys, LockMode, MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep,
-    SetLimit, UpdateLicence,
+    EvictWaiter, Extend, ForceRelease, JobOutcome, KeyId, LeaseChange, LicenceId, LockKeys,
+    LockMode, MemberReport, Release, Resume, SessionCommand, SessionId, SessionStep, SetLimit,
+    UpdateLicence,
 };
 use evermind_lock::key_terms::{KeyTerms, Permission, Permissions};
 use evermind_lock::licence::Period;
@@ -52,17 +52,19 @@ fn claim(line: &Line<'_>) -> Result<Claim, String> {
             limit: u32::try_from(line.option("limit", 3)?).unwrap(),
         },
     };
-    let session = line.given("session")?.map(session);
-    Ok(Claim {
-        keys: keys(line)?,
-        is_pool: words.contains(&"any"),
-        is_hold: words.contains(&"as-hold"),
-        mode,
-        lifetime: Lifetime::new(line.option("lease", 10_000)?, session),
-        max_hold_ms: line.given("hold")?,
-        lock_delay_ms: line.option("delay", 0)?,
-        description: description(line),
-    })
+    let new = if words.contains(&"any") {
+        Claim::any_of
+    } else {
+        Claim::exclusive
+    };
+    let mut claim = new(keys(line)?, line.option("lease", 10_000)?);
+    claim.options.mode = mode;
+    claim.options.is_hold = words.contains(&"as-hold");
+    claim.options.session = line.given("session")?.map(session);
+    claim.options.max_hold_ms = line.given("hold")?;
+    claim.options.lock_delay_ms = line.option("delay", 0)?;
+    claim.description = description(line);
+    Ok(claim)
 }
 
 /// The third word is the address for clients, the fourth that for peers.
@@ -117,11 +119,11 @@ fn initialize(line: &Line<'_>) -> Result<Initialize, String> {
 pub(crate) fn action(line: &Line<'_>) -> Result<Action, String> {
     Ok(match line.word(0)? {
         "acquire" => Action::Acquire(acquire(line)?),
-        "resume" => Action::Resume(Resume {
+        "resume" => Action::Resume(Box::new(Resume {
             acquire: acquire(line)?,
             waited_ms: line.option("waited", 0)?,
             attempts: u32::try_from(line.option("attempts", 1)?).unwrap(),
-        }),
+        })),
         "session" => Action::Session(Box::new(SessionCommand {
             caller: line.caller()?,
             id: session(line.number(2)?),

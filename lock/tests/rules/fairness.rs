@@ -144,13 +144,16 @@ impl World {
         } else {
             client.hold_ms - 1
         };
+        let new = if client.is_pool {
+            Claim::any_of
+        } else {
+            Claim::exclusive
+        };
+        let mut claim = new(keys, lease_ms);
+        claim.options.mode = client.mode;
         let action = Action::Acquire(Acquire {
             caller: KeyId(1),
-            claim: Claim {
-                mode: client.mode,
-                is_pool: client.is_pool,
-                ..Claim::exclusive(keys, lease_ms)
-            },
+            claim,
             holder: holder(next),
             retry_attempts: 10,
             window_ms: 60_000,

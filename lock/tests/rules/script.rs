@@ -324,8 +324,7 @@ fn lock_text(table: &LockTable, line: &Line<'_>) -> Result<String, String> {
     let defaults = [
         ", description: Description { owner: None, metadata: None }",
         ", mode: Exclusive",
-        ", keys: None",
-        ", pool: None",
+        ", keys: One",
         ", is_hold: false",
         ", held_ms: None, api_key: None",
         ", is_released: false",

@@ -67,9 +67,9 @@ impl Node {
     pub fn acquire(&self, identity: &IdentityId, acquire: Acquire) -> Acquisition {
         let resource = Resource {
             identity: identity.clone(),
-            key: acquire.claim.keys.first().clone(),
+            key: acquire.claim.first_key().clone(),
         };
-        let key_count = acquire.claim.keys.count();
+        let key_count = acquire.claim.options.keys.count();
         let limit = self.inner.write_limits.for_acquire(identity, key_count);
         Acquisition::start(&self.inner.state.writer, acquire, resource, limit)
     }

@@ -2,8 +2,8 @@
 
 use evermind_lock::cluster_version::CLUSTER_VERSION_MIN;
 use evermind_lock::command::{
-    Acquire, Action, ChangeMember, Claim, Description, KeyId, LicenceId, Lifetime, LockMode,
-    NodeId, SessionId, SessionStep, UpdateLicence,
+    Acquire, Action, ChangeMember, Claim, Description, KeyId, LicenceId, LockMode, NodeId,
+    SessionId, SessionStep, UpdateLicence,
 };
 use evermind_lock::member::{InitialMember, Initialize, Role};
 
@@ -67,15 +67,20 @@ impl Flood {
             10 | 11 => self.key + number * self.key_count,
             key => key,
         };
-        let session = self.has_sessions.then(|| session(self.caller, number));
+        let new = if self.is_pool {
+            Claim::any_of
+        } else {
+            Claim::exclusive
+        };
+        let mut claim = new(
+            names::keys(key..key + self.key_count),
+            self.lease_ms + number % 7,
+        );
+        claim.options.mode = self.mode;
+        claim.options.session = self.has_sessions.then(|| session(self.caller, number));
         Acquire {
             caller: self.caller,
-            claim: Claim {
-                mode: self.mode,
-                is_pool: self.is_pool && self.key_count > 1,
-                lifetime: Lifetime::new(self.lease_ms + number % 7, session),
-                ..Claim::exclusive(names::keys(key..key + self.key_count), 0)
-            },
+            claim,
             holder: names::holder(self.first_holder + number),
             retry_attempts: 2,
             window_ms: self.window_ms,

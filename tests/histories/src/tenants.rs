@@ -38,7 +38,7 @@ pub fn licence_of(caller: KeyId) -> LicenceId {
 pub fn resource_of(acquire: &Acquire) -> Resource {
     Resource {
         identity: tenant_of(acquire.caller),
-        key: acquire.claim.keys.first().clone(),
+        key: acquire.claim.first_key().clone(),
     }
 }
 

@@ -167,7 +167,7 @@ fn success(action: &Action) -> Outcome {
         return Outcome::Granted(Granted {
             holder: acquire.holder.clone(),
             fencing_token: 42,
-            expires_in_ms: acquire.claim.lifetime.lease_ms(),
+            expires_in_ms: acquire.claim.lease_ms,
             waited_ms: 0,
             attempts: 1,
         });
@@ -242,7 +242,7 @@ impl Backend for Fake {
             fake: self.clone(),
             resource: Resource {
                 identity: identity.clone(),
-                key: request.claim.keys.first().clone(),
+                key: request.claim.first_key().clone(),
             },
             request,
             delivered: false,

@@ -44,8 +44,8 @@ impl Fake {
             identity: IdentityId::new(identity).unwrap(),
             key: keys[0].clone(),
         };
-        let mut claim = Claim::exclusive(resource.key.clone(), 5_000);
-        claim.keys = LockKeys::new(resource.key.clone(), KeySet::try_from(keys).ok());
+        let keys = LockKeys::new(resource.key.clone(), KeySet::try_from(keys).ok());
+        let mut claim = Claim::exclusive(keys, 5_000);
         claim.description.owner = Owner::new("bob").ok();
         let holder = Holder::new("queued").unwrap();
         self.apply(Action::Acquire(Acquire {

@@ -6,7 +6,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{OptionList, Options, TaggedOption};
-use crate::claim::{ClaimOptions, LockMode, NO_OPTIONS};
+use crate::claim::{ClaimOptions, KeySelection, LockMode, NO_OPTIONS};
 use crate::format::next;
 
 impl Options for ClaimOptions {
@@ -19,7 +19,6 @@ impl Options for ClaimOptions {
             lock_delay_ms,
             session,
             keys,
-            pool,
             is_hold,
             value,
         } = self;
@@ -35,10 +34,10 @@ impl Options for ClaimOptions {
         if let Some(id) = session {
             visit(TaggedOption::Session(*id));
         }
-        if let Some(keys) = keys {
+        if let KeySelection::All(keys) = keys {
             visit(TaggedOption::Keys(keys.clone()));
         }
-        if let Some(pool) = pool {
+        if let KeySelection::AnyOf(pool) = keys {
             visit(TaggedOption::Pool(pool.clone()));
         }
         if *is_hold {
@@ -55,8 +54,8 @@ impl Options for ClaimOptions {
             TaggedOption::MaxHoldMs(ms) => self.max_hold_ms = Some(*ms),
             TaggedOption::LockDelayMs(ms) => self.lock_delay_ms = *ms,
             TaggedOption::Session(id) => self.session = Some(*id),
-            TaggedOption::Keys(keys) => self.keys = Some(keys.clone()),
-            TaggedOption::Pool(pool) => self.pool = self.keys.is_none().then(|| pool.clone()),
+            TaggedOption::Keys(keys) => self.keys = KeySelection::All(keys.clone()),
+            TaggedOption::Pool(pool) => self.keys = KeySelection::AnyOf(pool.clone()),
             TaggedOption::Hold => self.is_hold = true,
             TaggedOption::Value(value) => self.value = Some(value.clone()),
             TaggedOption::ReleaseAfterMs(_)
@@ -91,7 +90,7 @@ impl Serialize for ClaimOptions {
             self.max_hold_ms,
             self.lock_delay_ms,
             self.session,
-            &self.keys,
+            self.keys.all(),
         )
             .serialize(s)
     }
@@ -125,7 +124,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
             max_hold_ms: next(f)?,
             lock_delay_ms: next(f)?,
             session: next(f)?,
-            keys: next(f)?,
+            keys: next::<Option<_>, _>(f)?.map_or(KeySelection::One, KeySelection::All),
             ..NO_OPTIONS.clone()
         })
     }

@@ -48,7 +48,7 @@ fn the_options_of_version_3_keep_their_tags() {
     let pool: &[u8] = &[6, 2, 1, b'a', 1, b'b'];
     let bytes = list(&[pool, &[7]]);
     let options = decode(&bytes).unwrap();
-    assert!(options.pool.is_some() && options.is_hold);
+    assert!(options.keys.pool().is_some() && options.is_hold);
     assert_eq!(encode_to_vec(&options, standard()).unwrap()[1..], bytes);
     assert!(decode(&list(&[STORED[4], pool])).is_err());
 }
@@ -70,12 +70,11 @@ fn a_value_keeps_its_tag_and_is_bounded() {
 
 #[test]
 fn an_acquire_with_a_value_is_refused() {
+    let mut claim = Claim::exclusive(Key::new("k").unwrap(), 1);
+    claim.options.is_hold = true;
     let hold = Action::Acquire(Acquire {
         caller: KeyId(1),
-        claim: Claim {
-            is_hold: true,
-            ..Claim::exclusive(Key::new("k").unwrap(), 1)
-        },
+        claim,
         holder: Holder::new("h").unwrap(),
         retry_attempts: 0,
         window_ms: 0,

@@ -1,18 +1,18 @@
 //! The value that a client stores with its grant.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::{Serialize, Serializer};
+use triomphe::ThinArc;
 
 use super::error::NameError;
 use crate::limits::{VALUE_BYTES_MAX, text_bytes};
 
 /// The value of a grant from a [`crate::conditional::Conditional`]: 0 to 1,024 bytes of any kind.
-/// Several grants may have the same value. Cheap to clone.
+/// Several grants may have the same value. Cheap to clone, and one word in size.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LockValue(Arc<[u8]>);
+pub struct LockValue(ThinArc<(), u8>);
 
 impl LockValue {
     /// Copies `bytes` into a value.
@@ -23,29 +23,29 @@ impl LockValue {
         if bytes.len() > VALUE_BYTES_MAX {
             return Err(NameError::Value);
         }
-        Ok(Self(bytes.into()))
+        Ok(Self(ThinArc::from_header_and_slice((), bytes)))
     }
 
     /// Returns the bytes of the value.
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.0.slice
     }
 
     /// Returns the size that counts towards [`crate::limits::CLAIM_BYTES_MAX`].
     pub(crate) fn counted_bytes(&self) -> usize {
-        text_bytes(self.0.len())
+        text_bytes(self.as_bytes().len())
     }
 }
 
 impl fmt::Debug for LockValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LockValue(\"{}\")", self.0.escape_ascii())
+        write!(f, "LockValue(\"{}\")", self.as_bytes().escape_ascii())
     }
 }
 
 impl Serialize for LockValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0)
+        serializer.serialize_bytes(self.as_bytes())
     }
 }
 

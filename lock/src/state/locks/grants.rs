@@ -105,11 +105,11 @@ impl Grants {
 
     #[inline]
     pub(crate) fn keys(&self) -> Option<&KeySet> {
-        self.first()?.options.keys.as_ref()
+        self.first()?.options.keys.all()
     }
 
     pub(crate) fn pool(&self) -> Option<&KeySet> {
-        self.first()?.options.pool.as_ref()
+        self.first()?.options.keys.pool()
     }
 
     /// Returns the value of the grant, if a conditional action has made it.

@@ -30,7 +30,7 @@ impl PoolGrant {
     #[inline]
     pub(super) fn of(lock: &Lock) -> Option<Self> {
         let held = lock.grants.first()?;
-        let pool = held.options.pool.as_ref()?;
+        let pool = held.options.keys.pool()?;
         let grant = &held.grant;
         (!grant.holder.is_released()).then(|| Self {
             pool: pool.clone(),

@@ -104,7 +104,7 @@ impl Locks {
         } else {
             LEASE_BYTES + text_bytes(HOLDER_BYTES_MAX)
         };
-        self.lease_limit(resource, claim.keys.count())
+        self.lease_limit(resource, claim.options.keys.count())
             .or_else(|| self.byte_limit(resource, claim, each_bytes))
     }
 
@@ -115,10 +115,10 @@ impl Locks {
         waiting: usize,
         claim: &Claim,
     ) -> Option<Limit> {
-        let key_count = claim.keys.count();
+        let key_count = claim.options.keys.count();
         let (own, total) = self.index.usages.own_and_total(&resource.identity);
         let new = key_count as usize;
-        if (claim.mode != LockMode::Exclusive || key_count > 1)
+        if (claim.options.mode != LockMode::Exclusive || key_count > 1)
             && let Some(limit) = self.lease_limit(resource, key_count)
         {
             Some(limit)
@@ -142,7 +142,7 @@ impl Locks {
         claim: &Claim,
         each_bytes: usize,
     ) -> Option<Limit> {
-        let keys = claim.keys.as_slice().iter();
+        let keys = claim.keys().iter();
         let new: usize = keys
             .map(|key| each_bytes + text_bytes(key.as_str().len()))
             .sum();

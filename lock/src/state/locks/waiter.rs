@@ -81,16 +81,16 @@ impl Waiter {
 
     /// Returns the keys in whose queues the waiter is; `None` for a single key.
     pub(crate) fn keys(&self) -> Option<&KeySet> {
-        self.options.as_ref()?.requested_keys()
+        self.options.as_ref()?.keys.set()
     }
 
     /// Returns the keys that are granted together; `None` for a single key or a pool.
     pub(crate) fn granted_keys(&self) -> Option<&KeySet> {
-        self.options.as_ref()?.keys.as_ref()
+        self.options.as_ref()?.keys.all()
     }
 
     pub(crate) fn pool(&self) -> Option<&KeySet> {
-        self.options.as_ref()?.pool.as_ref()
+        self.options.as_ref()?.keys.pool()
     }
 
     pub(crate) fn key_count(&self) -> u32 {

@@ -219,8 +219,8 @@ impl<'a> Reader<'a> {
     ) -> Party {
         let resource = self.first.with_key(key);
         let lead = resource.lead(match kind {
-            PartyKind::Grant(_) => options.keys.as_ref(),
-            PartyKind::Wait(_) => options.requested_keys(),
+            PartyKind::Grant(_) => options.keys.all(),
+            PartyKind::Wait(_) => options.keys.set(),
         });
         let description = self.state.descriptions.get(&lead, holder);
         let sessions = self.state.sessions.records();

@@ -118,7 +118,7 @@ impl Acquisition {
         let (resume, rest) = resumable.resume(answer, waited)?;
         let is_idempotent = resume.acquire.idempotency.is_some();
         let send_within = is_idempotent.then(|| SEND_IDEMPOTENT_WITHIN.saturating_sub(waited));
-        let action = Action::Resume(resume);
+        let action = Action::Resume(Box::new(resume));
         let attachment = |id| Some(self.attachment(id));
         self.writer
             .submit(action, Admitted::default(), rest, send_within, attachment)

@@ -119,20 +119,14 @@ impl Logged {
             other => {
                 let a = other.as_acquire()?;
                 options = names.options(a.caller, &a.claim);
-                let lease_ms = a.claim.lifetime.lease_ms();
+                let lease_ms = a.claim.lease_ms;
                 let op = LoggedOp::Acquire {
                     lease_ms: options.session.as_ref().map_or(lease_ms, |_| 0),
                     retry_attempts: a.retry_attempts,
                     fifo: a.fifo,
                     window_ms: a.window_ms,
                 };
-                (
-                    a.caller,
-                    a.claim.keys.first(),
-                    &a.holder,
-                    &a.idempotency,
-                    op,
-                )
+                (a.caller, a.claim.first_key(), &a.holder, &a.idempotency, op)
             }
         };
         let is_acquire = matches!(op, LoggedOp::Acquire { .. });
@@ -260,21 +254,18 @@ impl<'a> Names<'a> {
     }
 
     fn options(&self, caller: KeyId, claim: &Claim) -> Options {
-        let keys = claim.keys.set().into_iter().flat_map(KeySet::iter);
-        let keys = keys.map(|key| self.lock_of(caller, key)).collect();
-        let (keys, any_of) = if claim.is_pool {
-            (Vec::new(), keys)
-        } else {
-            (keys, Vec::new())
+        let locks = |keys: Option<&KeySet>| {
+            let keys = keys.into_iter().flat_map(KeySet::iter);
+            keys.map(|key| self.lock_of(caller, key)).collect()
         };
         Options {
-            keys,
-            any_of,
-            is_hold: claim.is_hold,
-            mode: claim.mode,
-            session: claim.lifetime.session().map(session_text),
-            max_hold_ms: claim.max_hold_ms,
-            lock_delay_ms: claim.lock_delay_ms,
+            keys: locks(claim.options.keys.all()),
+            any_of: locks(claim.options.keys.pool()),
+            is_hold: claim.options.is_hold,
+            mode: claim.options.mode,
+            session: claim.options.session.map(session_text),
+            max_hold_ms: claim.options.max_hold_ms,
+            lock_delay_ms: claim.options.lock_delay_ms,
             after_ms: 0,
             is_success: None,
         }

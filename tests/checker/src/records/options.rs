@@ -25,15 +25,14 @@ pub struct OptionsRecord {
 
 impl OptionsRecord {
     pub(crate) fn of(claim: &Claim) -> Self {
-        let keys = claim.keys.set();
         Self {
-            mode: claim.mode,
-            max_hold_ms: claim.max_hold_ms,
-            lock_delay_ms: claim.lock_delay_ms,
-            session: claim.lifetime.session(),
-            keys: keys.filter(|_| !claim.is_pool).cloned(),
-            pool: keys.filter(|_| claim.is_pool).cloned(),
-            is_hold: claim.is_hold,
+            mode: claim.options.mode,
+            max_hold_ms: claim.options.max_hold_ms,
+            lock_delay_ms: claim.options.lock_delay_ms,
+            session: claim.options.session,
+            keys: claim.options.keys.all().cloned(),
+            pool: claim.options.keys.pool().cloned(),
+            is_hold: claim.options.is_hold,
             value: None,
         }
     }

@@ -69,7 +69,7 @@ impl Model {
             Ok(found) => found,
             Err(refusal) => return no(refusal),
         };
-        let resource = caller.lock(acquire.claim.keys.first());
+        let resource = caller.lock(acquire.claim.first_key());
         let idempotency = acquire.idempotency.as_ref();
         let name = idempotency.map(|idempotency| super::idempotency::name_of(&caller, idempotency));
         let mut attempt = Attempt {
@@ -135,7 +135,7 @@ impl Model {
         acquire: &Acquire,
         needs_hold: bool,
     ) -> Result<(Caller, Lookup), Refusal> {
-        let keys = &acquire.claim.keys;
+        let keys = &acquire.claim.lock_keys();
         for key in keys.as_slice() {
             self.process_due_for(acquire.caller, key, &acquire.holder);
         }
@@ -144,7 +144,7 @@ impl Model {
             return Err(Refusal::Forbidden(Missing::Hold));
         }
         let resource = caller.lock(keys.first());
-        if acquire.claim.mode != LockMode::Exclusive && keys.set().is_none() {
+        if acquire.claim.options.mode != LockMode::Exclusive && keys.set().is_none() {
             self.clean_holders(&resource);
         }
         let idempotency = acquire.idempotency.as_ref();

@@ -50,7 +50,9 @@ impl Model {
                 limit,
             };
         }
-        let lease_ms = possible_ms(claim.lifetime.lease_ms().max(1), terms.mode);
+        // A session has no use for a lease, so the default is stored.
+        let asked_ms = terms.session.map_or(claim.lease_ms, |_| 10_000);
+        let lease_ms = possible_ms(asked_ms.max(1), terms.mode);
         let shortest_ms = terms.session.map_or(lease_ms, |_| 1);
         terms.max_hold_ms = terms
             .max_hold_ms

@@ -2,7 +2,7 @@
 
 use evermind_checker::Check;
 use evermind_checker::history::inspection::{Inspection, Route};
-use evermind_lock::claim::{Lifetime, LockMode};
+use evermind_lock::claim::LockMode;
 use evermind_lock::command::{Action, Description, KeyId, OpId, SessionId};
 use evermind_lock::session::{SessionCommand, SessionStep};
 use serde_json::{Value, json};
@@ -33,10 +33,11 @@ fn cycle(is_bypassed: bool) -> Scenario {
         let Action::Acquire(mut acquire) = action(key, &uuid, &MINUTE_LONG, None) else {
             unreachable!("it is an acquire");
         };
-        acquire.claim.lifetime = Lifetime::new(5_000, session.map(|n| SessionId([n; 16])));
+        acquire.claim.lease_ms = 5_000;
+        acquire.claim.options.session = session.map(|n| SessionId([n; 16]));
         if is_bypassed && key == "b" {
             let (permits, limit) = (1, 2);
-            acquire.claim.mode = LockMode::Permits { permits, limit };
+            acquire.claim.options.mode = LockMode::Permits { permits, limit };
         }
         let operation = OpId {
             node: 1,

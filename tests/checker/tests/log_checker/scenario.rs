@@ -283,7 +283,7 @@ impl Scenario {
             attempts: 1,
         };
         self.waiting.insert(operation, record);
-        self.enter(Some(operation), Action::Resume(resume));
+        self.enter(Some(operation), Action::Resume(Box::new(resume)));
         operation
     }
 

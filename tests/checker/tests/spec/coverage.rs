@@ -54,10 +54,10 @@ impl Missing {
         let name = names(&text).next().unwrap();
         self.reach(&("Action", name));
         let kind = match action {
-            Action::Acquire(acquire) if acquire.claim.is_pool => "Pool",
-            Action::Acquire(acquire) if acquire.claim.is_hold => "Hold",
+            Action::Acquire(acquire) if acquire.claim.options.keys.pool().is_some() => "Pool",
+            Action::Acquire(acquire) if acquire.claim.options.is_hold => "Hold",
             Action::Extend(extend) if matches!(extend.change, LeaseChange::Set(_)) => "SetLease",
-            Action::Acquire(acquire) if acquire.claim.keys.count() > 1 => "Several",
+            Action::Acquire(acquire) if acquire.claim.options.keys.count() > 1 => "Several",
             Action::Release(release) if release.after_ms > 0 => "ReleaseAfter",
             _ => name,
         };

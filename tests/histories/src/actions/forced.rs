@@ -42,7 +42,7 @@ pub(crate) fn set_limit(step: &mut Step<'_>) -> Action {
     // Prefer a semaphore that has holders or waiters.
     let semaphore = names::key(SEMAPHORE);
     let mut acquires = step.log.acquires.iter().map(|(_, acquire)| acquire);
-    let used = acquires.rfind(|acquire| *acquire.claim.keys.first() == semaphore);
+    let used = acquires.rfind(|acquire| *acquire.claim.first_key() == semaphore);
     let used = used.map(resource_of).filter(|_| step.choices.percent(75));
     Action::SetLimit(SetLimit {
         caller: step.forcing_caller(),

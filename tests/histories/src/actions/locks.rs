@@ -2,7 +2,7 @@
 
 use evermind_lock::command::{
     Acquire, Action, Attachment, Claim, Description, Extend, JobOutcome, KeyId, LeaseChange,
-    Lifetime, LockKeys, LockMode, OpId, Release, Resume,
+    LockKeys, LockMode, OpId, Release, Resume,
 };
 use evermind_lock::limits::{LEASE_MS_MAX, LONG_LEASE_MS_MAX, NO_EXPIRY};
 use evermind_lock::names::{Metadata, OutcomeMessage, Owner};
@@ -38,7 +38,7 @@ fn new_acquire(step: &mut Step<'_>) -> Acquire {
         retry_attempts: step.choices.sample_u32(&[(3, 0..=9), (1, 1_000..=1_000)]),
         fifo: step.choices.percent(50),
         // The holder is no part of the fingerprint: the client may have left out its uuid.
-        idempotency: idempotency::any(step, claim.keys.first()),
+        idempotency: idempotency::any(step, claim.first_key()),
         claim,
     }
 }
@@ -72,27 +72,25 @@ fn claim(step: &mut Step<'_>) -> Claim {
         _ => LockMode::Exclusive,
     };
     let owner = step.choices.maybe(50, 0..=99);
-    Claim {
-        keys: if is_pool {
-            members(step)
-        } else {
-            keys(step, key)
-        },
-        is_pool,
-        is_hold: step.uses_option(5),
-        mode,
-        lifetime: Lifetime::new(lease_ms, step.choices.percent(28).then(|| step.session())),
-        max_hold_ms: step
-            .choices
-            .maybe(25, lease_ms..=lease_ms.saturating_mul(2)),
-        lock_delay_ms: step.choices.maybe(33, 0..=lease_ms).unwrap_or(0),
-        description: Description {
-            owner: owner.and_then(|number| Owner::new(&format!("owner-{number}")).ok()),
-            metadata: Metadata::new("{}")
-                .ok()
-                .filter(|_| step.choices.percent(25)),
-        },
-    }
+    let mut claim = if is_pool {
+        Claim::any_of(members(step), lease_ms)
+    } else {
+        Claim::exclusive(keys(step, key), lease_ms)
+    };
+    claim.options.mode = mode;
+    claim.options.is_hold = step.uses_option(5);
+    claim.options.session = step.choices.percent(28).then(|| step.session());
+    claim.options.max_hold_ms = step
+        .choices
+        .maybe(25, lease_ms..=lease_ms.saturating_mul(2));
+    claim.options.lock_delay_ms = step.choices.maybe(33, 0..=lease_ms).unwrap_or(0);
+    claim.description = Description {
+        owner: owner.and_then(|number| Owner::new(&format!("owner-{number}")).ok()),
+        metadata: Metadata::new("{}")
+            .ok()
+            .filter(|_| step.choices.percent(25)),
+    };
+    claim
 }
 
 /// Returns `key`, or sometimes several keys.
@@ -110,7 +108,7 @@ fn members(step: &mut Step<'_>) -> LockKeys {
 }
 
 fn any_key(step: &mut Step<'_>, acquire: &Acquire) -> LockKeys {
-    step.choices.pick(acquire.claim.keys.as_slice()).into()
+    step.choices.pick(acquire.claim.keys()).into()
 }
 
 fn outcome(step: &mut Step<'_>) -> Option<JobOutcome> {
@@ -150,7 +148,7 @@ pub(crate) fn extend(step: &mut Step<'_>) -> Action {
     let (caller, keys, holder) = if step.choices.percent(60) {
         let acquire = holding(step).unwrap_or_else(|| recent(step, 4).1);
         let one = any_key(step, &acquire);
-        let keys = step.choices.pick(&[one, acquire.claim.keys]);
+        let keys = step.choices.pick(&[one, acquire.claim.lock_keys()]);
         (acquire.caller, keys, acquire.holder)
     } else {
         let key = step.key();
@@ -213,7 +211,7 @@ pub(crate) fn release_recent(step: &mut Step<'_>) -> Action {
 pub(crate) fn repeat(step: &mut Step<'_>) -> Action {
     let (_, mut acquire) = recent(step, 6);
     if step.choices.percent(15) {
-        acquire.claim.mode = LockMode::Shared;
+        acquire.claim.options.mode = LockMode::Shared;
     }
     let windows = [(1, 0..=0), (5, 1..=20_000), (1, 600_000..=600_000)];
     acquire.window_ms = step.choices.sample(&windows);
@@ -230,11 +228,11 @@ pub(crate) fn renew_wait(step: &mut Step<'_>) -> Action {
 }
 
 pub(crate) fn resume(step: &mut Step<'_>) -> Action {
-    Action::Resume(Resume {
+    Action::Resume(Box::new(Resume {
         acquire: recent(step, 8).1,
         waited_ms: step.choices.number(0..=20_000),
         attempts: step.choices.sample_u32(&[(1, 0..=7)]),
-    })
+    }))
 }
 
 pub(crate) fn abandon(step: &mut Step<'_>) -> Action {

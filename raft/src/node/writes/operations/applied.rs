@@ -201,7 +201,7 @@ impl Operations {
                 (
                     wait.attachment.clone(),
                     wait.key,
-                    wait.claim.pool().cloned(),
+                    wait.claim.options.keys.pool().cloned(),
                 )
             })
         };

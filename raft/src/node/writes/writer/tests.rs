@@ -115,7 +115,7 @@ impl Log {
 
 fn acquire(holder: &str, mode: LockMode, window_ms: u64) -> Action {
     let mut claim = Claim::exclusive(resource().key, 1_000);
-    claim.mode = mode;
+    claim.options.mode = mode;
     claim.description.owner = Owner::new(holder).ok();
     Action::Acquire(Acquire {
         caller: KeyId(1),
